@@ -3,7 +3,10 @@
 
 use std::time::Duration;
 
+use controller_core::model::datapath::Datapath;
+
 use crate::flags::Flags;
+use crate::flags::settings::SettingError;
 use crate::flags::syntax::{Type, parse_bool, parse_duration};
 
 pub use controller_core::commit::claims;
@@ -74,6 +77,20 @@ pub mod watch {
 pub mod world {
     pub use controller_core::model::keys::ReadKey;
     pub use controller_core::world::{PendingEvent as News, *};
+}
+
+impl metrics::Shared {
+    pub fn observe(&self, input: &io::Input) {
+        self.observe_update(&input.clone().into());
+    }
+}
+
+impl Flags {
+    /// # Errors
+    /// If `--service-shards`, `OVS_DATAPATH_TYPE` or `OVERLAY_MTU` is invalid.
+    pub fn datapath(&self, env: impl Fn(&str) -> Option<String>) -> Result<Datapath, SettingError> {
+        Ok(Datapath::from(&self.core_config(env)?))
+    }
 }
 
 #[doc(hidden)]

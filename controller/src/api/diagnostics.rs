@@ -37,6 +37,7 @@ use controller_core::model::decode::Decoder;
 use controller_core::model::facts::ObjectRef;
 use controller_core::model::objects::Object;
 use controller_core::model::resource::Resource;
+use controller_core::model::update::Decoded;
 
 const LIMITS: Limits = Limits { line: 1 << 20, buffer: 1_024 };
 /// Delay between attempts to bind.
@@ -57,6 +58,10 @@ pub trait Source: Send + Sync + 'static {
     /// What applying these objects would do; `null` while that cannot be computed.
     fn preview(&self, _objects: Vec<Object>) -> BoxFuture<'_, Option<Value>> {
         Box::pin(async { Some(Value::Null) })
+    }
+    /// Like [`Self::preview`], for objects as the core reads them.
+    fn preview_decoded(&self, objects: Vec<Decoded>) -> BoxFuture<'_, Option<Value>> {
+        self.preview(objects.into_iter().map(Object::from).collect())
     }
     /// The pipeline's counters.
     fn counters(&self) -> BoxFuture<'_, Option<Value>>;
@@ -92,11 +97,11 @@ async fn preview(source: &dyn Source, request: PreviewParams) -> Result<Value, E
         if object["spec"]["template"].is_object() {
             ignored.push(format!("the pods of {name}"));
         }
-        let decoded = Decoder::new(resource.kind).object(&object.to_string());
+        let decoded = Decoder::new(resource.kind).decode(&object.to_string());
         objects.push(decoded.map_err(|bad| invalid_params(format!("{name}: {}", bad.problem)))?);
     }
     let _turn = ONE_AT_A_TIME.lock().await;
-    let mut answer = source.preview(objects).await.ok_or_else(unavailable)?;
+    let mut answer = source.preview_decoded(objects).await.ok_or_else(unavailable)?;
     if answer.is_null() {
         return Err(ErrorObjectOwned::owned(UNAVAILABLE, "the controller is still loading", None::<()>));
     }

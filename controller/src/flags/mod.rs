@@ -4,8 +4,8 @@
 //! validates them together with the environment.
 
 mod addresses;
+mod config;
 mod database;
-mod datapath;
 mod isolation;
 pub mod options;
 pub mod settings;

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use controller_core::model::datapath::Datapath;
+use controller_core::model::config::Config;
 use controller_core::model::isolation::Isolation;
 
 use super::Flags;
@@ -15,8 +15,8 @@ const WEBHOOK_ORDERING: &str = "WEIR_WEBHOOK_ORDERING";
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Options {
-    /// How the nodes forward packets.
-    pub datapath: Datapath,
+    /// The core's configuration. Its `base` is taken from the settings.
+    pub core: Config,
     /// What namespaces may use.
     pub isolation: Isolation,
     pub(crate) webhook: Option<Webhook>,
@@ -64,8 +64,8 @@ impl Flags {
         let values = &self.values;
         let text = match variable {
             crds::flows::ENABLED => return self.flows_given.then(|| values.enable_flow_records.to_string()),
-            super::datapath::TYPE => &values.datapath_type,
-            super::datapath::MTU => &values.overlay_mtu,
+            super::config::TYPE => &values.datapath_type,
+            super::config::MTU => &values.overlay_mtu,
             WEBHOOK_PORT => &values.webhook_port,
             WEBHOOK_ORDERING => &values.webhook_ordering,
             "WEIR_TLS_DIRECTORY" => &values.tls_directory,
@@ -82,7 +82,7 @@ impl Flags {
     pub fn options(&self, env: impl Fn(&str) -> Option<String>) -> Result<Options, SettingError> {
         let env = |name: &str| self.instead_of(name).or_else(|| env(name));
         Ok(Options {
-            datapath: self.datapath(env)?,
+            core: self.core_config(env)?,
             isolation: self.isolation()?,
             webhook: Webhook::read(env)?,
         })
@@ -100,12 +100,7 @@ mod tests {
         let env = |name: &str| variables.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
         let read = |line: &str| {
             let options = Flags::parse_from(line.split(' ')).unwrap().options(env).ok()?;
-            Some((
-                options.datapath.flows,
-                options.datapath.mtu?,
-                options.webhook?.port,
-                options.webhook?.strict,
-            ))
+            Some((options.core.flows, options.core.mtu?, options.webhook?.port, options.webhook?.strict))
         };
         assert_eq!(read("x"), Some((true, 1400, 1, None)));
         let line = "x --enable-flow-records=false --overlay-mtu=1300 --webhook-port=2 --webhook-ordering=Any";

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tokio::sync::broadcast;
 
 use controller_core::model::io::{Input, KubeWrite, Output};
+use controller_core::model::update::Update;
 
 /// Changes buffered for a slow subscriber.
 const KEPT: usize = 4_096;
@@ -47,23 +48,37 @@ impl Changes {
         self.publish(unix_ms, || input_json(input));
     }
 
+    /// Publishes what a watch delivered.
+    pub(super) fn update(&self, unix_ms: i64, update: &Update) {
+        self.publish(unix_ms, || update_json(update));
+    }
+
     /// Publishes an output of the core.
     pub fn output(&self, unix_ms: i64, output: &Output) {
         self.publish(unix_ms, || output_json(output));
     }
 }
 
-fn input_json(input: &Input) -> Option<Value> {
-    Some(match input {
-        Input::Applied(object) => json!({
+fn update_json(update: &Update) -> Option<Value> {
+    Some(match update {
+        Update::Applied(object) => json!({
             "change": "applied",
             "object": object.reference().to_string(),
             "version": &*object.meta().resource_version,
         }),
-        Input::Deleted(object) => json!({ "change": "deleted", "object": object.to_string() }),
-        Input::Listed(kind, objects) => {
+        Update::Listed(kind, objects) => {
             json!({ "change": "listed", "kind": kind.plural(), "objects": objects.len() })
         }
+        Update::Unreadable(kind) => return input_json(&Input::unreadable(*kind)),
+        Update::Input(input) => return input_json(input),
+        _ => return None,
+    })
+}
+
+fn input_json(input: &Input) -> Option<Value> {
+    Some(match input {
+        Input::Applied(_) | Input::Listed(..) => return update_json(&input.clone().into()),
+        Input::Deleted(object) => json!({ "change": "deleted", "object": object.to_string() }),
         Input::NbLoaded { changes, .. } => json!({ "change": "database loaded", "rows": changes.len() }),
         Input::NbChanged { changes, .. } => json!({
             "change": "database changed",

@@ -322,10 +322,8 @@ impl Engine {
     fn watched(&mut self, delivery: impl Into<Received>) {
         let Received { at, update } = delivery.into();
         self.lag = at.elapsed();
-        // Metrics and the feed of changes read the released form.
-        let observed = Input::from(update.clone());
-        self.shared.observe(&observed);
-        self.changes.input(jiff::Timestamp::now().as_millisecond(), &observed);
+        self.shared.observe_update(&update);
+        self.changes.update(jiff::Timestamp::now().as_millisecond(), &update);
         self.update(update);
     }
 

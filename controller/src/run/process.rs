@@ -27,13 +27,14 @@ use crate::kube::leader_election::{self, Candidate, LeaderGuard};
 use crate::kube::watch::{Outlet, Watches};
 use crate::kube::writer::Writer;
 use crate::ovn::{chassis, copp, northbound};
+use crate::questions::Questions;
 use crate::telemetry::metrics::{Metrics, Shared, Statuses};
 use controller_core::compile::Compile;
 use controller_core::model::datapath::Datapath;
 use controller_core::model::facts::ObjectRef;
 use controller_core::model::isolation::Isolation;
-use controller_core::model::objects::Object;
 use controller_core::model::resource::Resource;
+use controller_core::model::update::Decoded;
 use controller_core::pipeline::Core;
 
 /// Capacity of the queue from the watches to the core.
@@ -72,7 +73,7 @@ pub async fn run_on(
     compile: Compile,
 ) -> Result<ExitCode, String> {
     let webhook = Webhook::read(|name| std::env::var(name).ok()).map_err(|error| error.to_string())?;
-    run_with_options(settings, Options { datapath, isolation, webhook }, compile).await
+    run_with_options(settings, Options { core: datapath.into(), isolation, webhook }, compile).await
 }
 
 /// Like [`run`], with all settings.
@@ -84,7 +85,8 @@ pub async fn run_with_options(
     options: Options,
     compile: Compile,
 ) -> Result<ExitCode, String> {
-    let Options { datapath, isolation, webhook } = options;
+    let Options { core: mut core_config, isolation, webhook } = options;
+    core_config.base = Arc::new(settings.core.clone());
     let config = load_config(settings.kubeconfig.as_deref()).await?;
     info!(api = %config.cluster_url, database = settings.nb_endpoints, "starting");
     if let Some(proxy) = &config.proxy_url {
@@ -144,6 +146,8 @@ pub async fn run_with_options(
 
     let identity: Arc<OnceLock<String>> = Arc::default();
     let (queries_out, queries) = mpsc::channel(64);
+    let (ask, questions) = mpsc::channel(256);
+    let ask = Questions(ask);
     let view = Arc::new(Diagnostics {
         started: Instant::now(),
         identity: identity.clone(),
@@ -153,6 +157,7 @@ pub async fn run_with_options(
         health: health.clone(),
         changes: changes.clone(),
         queries: queries_out,
+        questions: ask.clone(),
     });
     let methods = diagnostics::module(view).map_err(|error| error.to_string())?;
     let diagnostics = tokio::spawn({
@@ -195,9 +200,7 @@ pub async fn run_with_options(
             settings.pod_name.clone(),
         ));
     }
-    let (ask, questions) = mpsc::channel(256);
     if !settings.standby {
-        let ask = crate::questions::Questions(ask);
         if let Some(webhook) = webhook {
             crate::webhook::start(
                 webhook,
@@ -209,7 +212,7 @@ pub async fn run_with_options(
             )
             .await?;
         }
-        crate::flows::start(datapath.flows, &settings, &api, (authority.clone(), ask), &stop)?;
+        crate::flows::start(core_config.flows, &settings, &api, (authority.clone(), ask), &stop)?;
     }
     let probe_guard = authority.clone();
     let (leadership_out, leadership) = mpsc::channel(4);
@@ -242,7 +245,7 @@ pub async fn run_with_options(
     let (silent_out, silent) = mpsc::channel(4);
     let join = settings.core.node_switch.clone();
     tokio::spawn(crate::ovn::gateway_probe::run(shared.clone(), probe_guard, join, silent_out, stop.clone()));
-    let core = Core::new(settings.core.clone(), compile).with_isolation(isolation).with_datapath(datapath);
+    let core = Core::with_config(core_config, compile).with_isolation(isolation);
     let engine = Engine::new(core.with_extensions(), sinks, shared, metrics, changes)
         .standing_by()
         .answering(questions);
@@ -328,6 +331,7 @@ struct Diagnostics {
     health: Health,
     changes: Changes,
     queries: mpsc::Sender<Query>,
+    questions: Questions,
 }
 
 impl Diagnostics {
@@ -414,8 +418,11 @@ impl diagnostics::Source for Diagnostics {
         Box::pin(self.query(move |answer| Query::Explain(object, answer)))
     }
 
-    fn preview(&self, objects: Vec<Object>) -> BoxFuture<'_, Option<Value>> {
-        Box::pin(self.query(move |answer| Query::Preview(objects, answer)))
+    fn preview_decoded(&self, objects: Vec<Decoded>) -> BoxFuture<'_, Option<Value>> {
+        Box::pin(async move {
+            let fork = self.questions.ask(Core::fork).await?;
+            tokio::task::spawn_blocking(move || json!(fork.map(|fork| fork.apply(objects)))).await.ok()
+        })
     }
 
     fn counters(&self) -> BoxFuture<'_, Option<Value>> {

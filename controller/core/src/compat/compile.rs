@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use super::facts::{Facts, RowKey, Table};
 use super::mirror::{Mirror, released};
-use crate::compile::{Compiler, View, facts_of, meters};
+use super::reader::{ForCaller, ForCore, View};
+use crate::compile::{Compiler, facts_of, meters};
 use crate::model::io::Config;
 use crate::model::view::UnitKey;
 use crate::pipeline::Core;
@@ -17,7 +18,7 @@ pub type Compile = fn(&dyn View, &UnitKey) -> Facts;
 // Without inlining, all crates see the one address that `compiler` compares.
 #[inline(never)]
 pub fn compile(view: &dyn View, key: &UnitKey) -> Facts {
-    released(&facts_of(view, key))
+    released(&facts_of(&ForCore::new(view), &key.own()))
 }
 
 /// Weir's own function runs without conversions, and so can state rows of any table.
@@ -25,7 +26,10 @@ pub(super) fn compiler(function: Compile) -> Compiler {
     if std::ptr::fn_addr_eq(function, compile as Compile) {
         return Arc::new(facts_of);
     }
-    Arc::new(move |view, key| function(view, key).own())
+    Arc::new(move |view, key| match UnitKey::released(key) {
+        Some(key) => function(&ForCaller { view }, &key).own(),
+        None => facts_of(view, key),
+    })
 }
 
 /// The name of the `Copp` row of a switch or router.
@@ -36,6 +40,11 @@ pub fn copp_name(table: Table, name: &str) -> String {
 impl Core {
     /// An empty core. `compile` is [`crate::compile::compile`] in production.
     pub fn new(config: Config, compile: Compile) -> Self {
+        Self::with_config(config.into(), compile)
+    }
+
+    /// Like [`Self::new`], with all flags.
+    pub fn with_config(config: crate::model::config::Config, compile: Compile) -> Self {
         Self::with_compiler(config, compiler(compile))
     }
 }

@@ -45,7 +45,8 @@ pub struct Desired {
 /// The released form of what callers borrow, computed on demand after a change.
 #[derive(Default)]
 struct Borrowed {
-    keys: Vec<RowKey>,
+    owners: BTreeMap<RowKey, Vec<UnitKey>>,
+    member_owners: BTreeMap<MemberFact, Vec<UnitKey>>,
     elements: BTreeMap<Group, Vec<RowKey>>,
     groups: BTreeMap<RowKey, Vec<Group>>,
     conflicts: BTreeMap<UnitKey, BTreeSet<Conflict>>,
@@ -74,7 +75,7 @@ impl Desired {
 
     /// The unit that owns a row: the smallest of those that want it.
     pub fn owner(&self, key: &RowKey) -> Option<&UnitKey> {
-        self.own.owner(&key.own())
+        self.borrowed().owners.get(key)?.iter().min()
     }
 
     /// Whether any unit wants the row.
@@ -89,12 +90,12 @@ impl Desired {
 
     /// All units that state a row.
     pub fn owners(&self, key: &RowKey) -> impl Iterator<Item = &UnitKey> {
-        self.own.owners(&key.own()).collect::<Vec<_>>().into_iter()
+        self.borrowed().owners.get(key).into_iter().flatten()
     }
 
     /// The units that want a membership.
     pub fn member_owners(&self, member: &MemberFact) -> &[UnitKey] {
-        self.own.member_owners(&member.own())
+        self.borrowed().member_owners.get(member).map_or(&[], Vec::as_slice)
     }
 
     /// All memberships that are wanted.
@@ -114,7 +115,7 @@ impl Desired {
 
     /// All rows that are wanted, by key.
     pub fn keys(&self) -> impl Iterator<Item = &RowKey> {
-        self.borrowed().keys.iter()
+        self.borrowed().owners.keys()
     }
 
     /// The conflicts that each unit lost.
@@ -144,10 +145,17 @@ impl Desired {
     fn borrowed(&self) -> &Borrowed {
         self.borrowed.get_or_init(|| {
             let mut all = Borrowed::default();
-            all.keys.extend(self.own.keys().filter_map(RowKey::released));
-            all.conflicts
-                .extend(self.own.conflicts().iter().map(|(unit, lost)| (unit.clone(), released(lost))));
-            for MemberFact { row, column, element } in self.members() {
+            for key in self.own.keys() {
+                let owners = self.own.owners(key).filter_map(UnitKey::released).collect();
+                all.owners.extend(RowKey::released(key).map(|key| (key, owners)));
+            }
+            for (unit, lost) in self.own.conflicts() {
+                all.conflicts.extend(UnitKey::released(unit).map(|unit| (unit, released(lost))));
+            }
+            for member in self.members() {
+                let owners = released(&self.own.member_owners(&member.own()).to_vec());
+                all.member_owners.insert(member.clone(), owners);
+                let MemberFact { row, column, element } = member;
                 all.elements.entry((row.clone(), column)).or_default().push(element.clone());
                 all.groups.entry(element).or_default().push((row, column));
             }

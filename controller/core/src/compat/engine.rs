@@ -60,7 +60,7 @@ impl Engine {
 
     /// Marks a unit for compilation regardless of its reads.
     pub fn mark(&mut self, unit: UnitKey) {
-        self.own_mut().mark(unit);
+        self.own_mut().mark(unit.own());
     }
 
     /// Compiles one batch of marked units in key order. Without batches a restart would hold all facts of the
@@ -72,12 +72,12 @@ impl Engine {
     /// Recompiles a unit to get all its facts. They equal those of the last run, since compile is pure and
     /// its inputs have not changed.
     pub fn full(&self, world: &World, schema: &SchemaFacts, unit: &UnitKey) -> Facts {
-        released(&self.own.full(world, schema, unit))
+        released(&self.own.full(world, schema, &unit.own()))
     }
 
     /// The objects that a unit writes to.
     pub fn objects(&self, unit: &UnitKey) -> &[ObjectRef] {
-        self.own.objects(unit)
+        self.own.objects(&unit.own())
     }
 
     /// Rows, memberships and keeps of a unit.
@@ -132,14 +132,14 @@ impl Engine {
     /// What a unit read when it was last compiled.
     pub fn reads(&self, unit: &UnitKey) -> Vec<&ReadKey> {
         let borrow = |key| Some(self.borrowed().reads.get_key_value(&ReadKey::of(key))?.0);
-        self.own.dependencies(unit).into_iter().filter_map(borrow).collect()
+        self.own.dependencies(&unit.own()).into_iter().filter_map(borrow).collect()
     }
 
     fn borrowed(&self) -> &Borrowed {
         self.borrowed.get_or_init(|| {
             let mut all = Borrowed::default();
             for (unit, facts) in self.own.units() {
-                all.facts.insert(unit.clone(), released(facts));
+                all.facts.extend(UnitKey::released(unit).map(|unit| (unit, released(facts))));
                 all.reads.extend(
                     self.own.dependencies(unit).into_iter().map(|key| (ReadKey::of(key), key.clone())),
                 );

@@ -1,6 +1,6 @@
 //! The released forms of facts. They leave out the rows of tables that [`Table`] does not name.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -9,9 +9,7 @@ use serde::Serialize;
 
 use super::mirror::Mirror;
 use crate::model::compiled::{self as own, ColumnList, as_debug, shared};
-pub use crate::model::compiled::{
-    EventFact, Fields, Gate, Gone, Kind, KubeFact, MapColumn, NodeCondition, ObjectRef,
-};
+pub use crate::model::compiled::{EventFact, Gate, Gone, Kind, MapColumn, NodeCondition, ObjectRef};
 use crate::model::strings::StringMap;
 use crate::model::view::SharedUnit;
 
@@ -240,5 +238,45 @@ mirror_struct! {
         entries: Vec<EntryFact>,
         #[serde(skip_serializing_if = "Vec::is_empty")]
         needs: Vec<Arc<SharedUnit>>,
+        ..Default::default()
+    }
+}
+
+mirror_struct! {
+    /// Desired fields of a Kubernetes object. Only these are written, by a merge patch guarded by the UID.
+    #[derive(Clone, Debug, PartialEq, Serialize)]
+    KubeFact {
+        object: ObjectRef,
+        uid: Option<Arc<str>>,
+        gate: Gate,
+        fields: Fields,
+    }
+}
+
+mirror_enum! {
+    /// The content of a [`KubeFact`].
+    #[derive(Clone, Debug, PartialEq, Serialize)]
+    Fields {
+        Annotations(a: BTreeMap<Arc<str>, Option<Arc<str>>>),
+        AnnotationsOnce {
+            marker: Arc<str>,
+            values: BTreeMap<Arc<str>, Arc<str>>,
+        },
+        Labels(a: BTreeMap<Arc<str>, Arc<str>>),
+        Finalizer(a: bool),
+        Status(a: BTreeMap<Arc<str>, serde_json::Value>),
+        Spec(a: BTreeMap<Arc<str>, serde_json::Value>),
+        Condition {
+            r#type: Arc<str>,
+            status: bool,
+            reason: Arc<str>,
+            message: Arc<str>,
+        },
+        NodeConditions(a: Vec<NodeCondition>),
+        Object(a: serde_json::Value),
+        Created(a: serde_json::Value),
+        Absent,
+        AcceptedSpec(a: serde_json::Value),
+        Applied(a: serde_json::Value),
     }
 }

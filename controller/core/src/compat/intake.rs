@@ -5,7 +5,7 @@ use crate::model::decode::{BadObject, Decoder};
 use crate::model::facts::{Kind, ObjectRef};
 use crate::model::io::{Input, Output};
 use crate::model::update::{Decoded, Update};
-use crate::pipeline::{Core, Review};
+use crate::pipeline::{Core, Fork, Preview, Review};
 use crate::world::World;
 
 impl Input {
@@ -75,6 +75,13 @@ impl Core {
     /// Like [`Self::update`], for the released form of an input.
     pub fn handle(&mut self, now_ms: u64, unix_s: i64, input: Input) -> Vec<Output> {
         self.update(now_ms, unix_s, input.into())
+    }
+}
+
+impl Fork {
+    /// Like [`Self::apply`], for the released form of objects.
+    pub fn preview(self, objects: Vec<Object>) -> Preview {
+        self.apply(objects.into_iter().map(Decoded::from).collect())
     }
 }
 

@@ -90,7 +90,7 @@ pub(super) const OPAQUE: Kind = Kind::Other("dependency");
 impl ReadKey {
     /// The unit that exists because this object does, if the key is an object's.
     pub fn unit(&self) -> Option<UnitKey> {
-        self.own().unit()
+        UnitKey::released(&self.own().unit()?)
     }
 
     pub(super) fn of(key: &own::ReadKey) -> Self {

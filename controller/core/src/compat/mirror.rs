@@ -1,14 +1,14 @@
 //! Conversions between a released type and the core's own type of the same shape.
 
-use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
-use crate::model::compiled::{EventFact, Kind, KubeFact, MapColumn, ObjectRef};
+use crate::model::compiled::{EventFact, Gate, Kind, MapColumn, NodeCondition, ObjectRef};
 use crate::model::dependencies::PortName;
+use crate::model::projected::{Balancer, Selecting};
 use crate::model::strings::StringMap;
-use crate::model::view::{Selecting, SharedUnit, UnitKey};
-use crate::model::watched::Protocol;
+use crate::model::watched::{Meta, NamedPort, Protocol};
 
 /// A released type whose values all exist in `Own` too.
 pub(crate) trait Mirror<Own>: Sized {
@@ -34,17 +34,18 @@ macro_rules! shared {
 }
 
 shared!(Arc<str>, &'static str, u16, IpAddr, Kind, ObjectRef, PortName, Protocol, Selecting);
-shared!(
-    Box<MapColumn>,
-    Box<[ObjectRef]>,
-    Box<[u64]>,
-    EventFact,
-    KubeFact,
-    SharedUnit,
-    StringMap,
-    UnitKey,
-    ovsdb::Value
-);
+shared!(Box<MapColumn>, Box<[ObjectRef]>, Box<[u64]>, EventFact, StringMap, ovsdb::Value);
+shared!(bool, Ipv4Addr, Ipv6Addr, Arc<[NamedPort]>, Balancer, Gate, Meta, NodeCondition, serde_json::Value);
+
+impl<V: Clone> Mirror<Self> for BTreeMap<Arc<str>, V> {
+    fn own(&self) -> Self {
+        self.clone()
+    }
+
+    fn released(own: &Self) -> Option<Self> {
+        Some(own.clone())
+    }
+}
 
 impl<Own, T: Mirror<Own>> Mirror<Option<Own>> for Option<T> {
     fn own(&self) -> Option<Own> {
@@ -103,24 +104,30 @@ pub(super) fn released<Own, T: Mirror<Own> + Default>(own: &Own) -> T {
 
 /// Declares a released enum that mirrors the one of the same name in the module `own`.
 macro_rules! mirror_enum {
-    ($(#[$meta:meta])* $name:ident { $($variant:ident $(($($(#[$attribute:meta])* $field:ident: $type:ty),*))?,)* }) => {
+    ($(#[$meta:meta])* $name:ident {
+        $($variant:ident $(($($(#[$attribute:meta])* $field:ident: $type:ty),*))? $({ $($named:ident: $named_type:ty,)* })?,)*
+    }) => {
         $(#[$meta])*
         #[allow(missing_docs)]
         pub enum $name {
-            $($variant $(($($(#[$attribute])* $type),*))?,)*
+            $($variant $(($($(#[$attribute])* $type),*))? $({ $($named: $named_type,)* })?,)*
         }
 
         impl Mirror<own::$name> for $name {
             fn own(&self) -> own::$name {
                 match self {
-                    $(Self::$variant $(($($field),*))? => own::$name::$variant $(($($field.own()),*))?,)*
+                    $(Self::$variant $(($($field),*))? $({ $($named,)* })? => {
+                        own::$name::$variant $(($($field.own()),*))? $({ $($named: $named.own(),)* })?
+                    })*
                 }
             }
 
             #[allow(unreachable_patterns)]
             fn released(value: &own::$name) -> Option<Self> {
                 match value {
-                    $(own::$name::$variant $(($($field),*))? => Some(Self::$variant $(($(Mirror::released($field)?),*))?),)*
+                    $(own::$name::$variant $(($($field),*))? $({ $($named,)* })? => {
+                        Some(Self::$variant $(($(Mirror::released($field)?),*))? $({ $($named: Mirror::released($named)?,)* })?)
+                    })*
                     _ => None,
                 }
             }
@@ -128,9 +135,9 @@ macro_rules! mirror_enum {
     };
 }
 
-/// Like `mirror_enum`, for a struct.
+/// Like `mirror_enum`, for a struct. With a final `..Default::default()`, the core's struct may have more fields.
 macro_rules! mirror_struct {
-    ($(#[$meta:meta])* $name:ident { $($(#[$attribute:meta])* $field:ident: $type:ty,)* }) => {
+    ($(#[$meta:meta])* $name:ident { $($(#[$attribute:meta])* $field:ident: $type:ty,)* $(..$rest:expr)? }) => {
         $(#[$meta])*
         #[allow(missing_docs)]
         pub struct $name {
@@ -138,8 +145,9 @@ macro_rules! mirror_struct {
         }
 
         impl Mirror<own::$name> for $name {
+            #[allow(clippy::needless_update)]
             fn own(&self) -> own::$name {
-                own::$name { $($field: self.$field.own(),)* }
+                own::$name { $($field: self.$field.own(),)* $(..$rest)? }
             }
 
             fn released(value: &own::$name) -> Option<Self> {

@@ -4,6 +4,7 @@
 mod mirror;
 pub mod commit;
 pub(crate) mod compile;
+pub mod datapath;
 pub mod desired;
 pub mod engine;
 pub mod facts;
@@ -11,7 +12,8 @@ mod intake;
 pub mod keys;
 pub mod objects;
 pub mod publish;
+pub(crate) mod reader;
 #[cfg(test)]
 mod tests;
-
-pub(crate) use mirror::Mirror;
+pub mod view;
+pub(crate) mod world;

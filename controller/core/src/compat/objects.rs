@@ -7,13 +7,14 @@ use std::sync::Arc;
 
 use crds::spec::Extended;
 use ipnet::IpNet;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
 
+use super::mirror::{Mirror, released};
 use crate::model::facts::{Kind, ObjectRef};
-use crate::model::watched::Object as Own;
 pub use crate::model::watched::*;
+use crate::model::watched::{self as own, Object as Own};
 
 const SPEC: &str = "spec as JSON";
 const STATUS: &str = "status as JSON";
@@ -30,12 +31,58 @@ pub type SecurityGroup = Custom<crds::SecurityGroupSpec, crds::SecurityGroupStat
 /// See [`crds::VpcNatGateway`].
 pub type VpcNatGateway = Custom<crds::VpcNatGatewaySpec, crds::VpcNatGatewayStatus>;
 
+mirror_struct! {
+    /// A pod.
+    #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+    Pod {
+        meta: Meta,
+        node: Arc<str>,
+        host_network: bool,
+        restart_always: bool,
+        restart_never: bool,
+        phase: Arc<str>,
+        reason: Arc<str>,
+        #[serde(default)]
+        named_ports: Arc<[NamedPort]>,
+        #[serde(default)]
+        ready: bool,
+        ..Default::default()
+    }
+}
+
+mirror_struct! {
+    /// A node.
+    #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+    Node {
+        meta: Meta,
+        internal_ips: Vec<Arc<str>>,
+        #[serde(default)]
+        external_ips: Vec<Arc<str>>,
+        ready: bool,
+        ..Default::default()
+    }
+}
+
+mirror_struct! {
+    /// A VirtualMachine or VirtualMachineInstance of KubeVirt.
+    #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+    Vm {
+        meta: Meta,
+        node: Arc<str>,
+        template: StringMap,
+        networks: Vec<(Arc<str>, Arc<str>)>,
+        ..Default::default()
+    }
+}
+
 macro_rules! objects {
     (unchanged { $($same:ident($payload:ty),)* } extended { $($extended:ident,)* }) => {
         /// Any watched object.
         #[derive(Clone, Debug, PartialEq)]
         #[allow(missing_docs)]
         pub enum Object {
+            Pod(Arc<Pod>),
+            Node(Arc<Node>),
             $($same(Arc<$payload>),)*
             $($extended(Arc<$extended>),)*
             /// [`Kind::StatefulSet`] or [`Kind::Deployment`].
@@ -50,6 +97,8 @@ macro_rules! objects {
         impl Object {
             fn kind_and_meta(&self) -> (Kind, &Meta) {
                 match self {
+                    Self::Pod(object) => (Kind::Pod, &object.meta),
+                    Self::Node(object) => (Kind::Node, &object.meta),
                     $(Self::$same(object) => (Kind::$same, &object.meta),)*
                     $(Self::$extended(object) => (Kind::$extended, &object.meta),)*
                     Self::Workload(kind, object) => (*kind, &object.meta),
@@ -63,10 +112,12 @@ macro_rules! objects {
         impl From<Own> for Object {
             fn from(own: Own) -> Self {
                 match own {
+                    Own::Pod(object) => Self::Pod(pack_added(&*object, |it: &mut Pod| &mut it.meta)),
+                    Own::Node(object) => Self::Node(pack_added(&*object, |it: &mut Node| &mut it.meta)),
                     $(Own::$same(object) => Self::$same(object),)*
                     $(Own::$extended(object) => Self::$extended(pack_fields(object)),)*
                     Own::Workload(kind, object) => Self::Workload(kind, object),
-                    Own::Machine(kind, object) => Self::Machine(kind, object),
+                    Own::Machine(kind, object) => Self::Machine(kind, pack_added(&*object, |it: &mut Vm| &mut it.meta)),
                     Own::AdminPolicy(kind, object) => Self::AdminPolicy(kind, object),
                     Own::Other(plural, object) => Self::Other(plural, object),
                     later => pack_kind(&later),
@@ -77,10 +128,12 @@ macro_rules! objects {
         impl From<Object> for Own {
             fn from(released: Object) -> Self {
                 match released {
+                    Object::Pod(object) => Self::Pod(unpack_added(&*object, &object.meta)),
+                    Object::Node(object) => Self::Node(unpack_added(&*object, &object.meta)),
                     $(Object::$same(object) => Self::$same(object),)*
                     $(Object::$extended(object) => Self::$extended(unpack_fields(object)),)*
                     Object::Workload(kind, object) => Self::Workload(kind, object),
-                    Object::Machine(kind, object) => Self::Machine(kind, object),
+                    Object::Machine(kind, object) => Self::Machine(kind, unpack_added(&*object, &object.meta)),
                     Object::AdminPolicy(kind, object) => Self::AdminPolicy(kind, object),
                     Object::Other(plural, object) => unpack_kind(plural, &object.meta).unwrap_or(Self::Other(plural, object)),
                 }
@@ -91,8 +144,6 @@ macro_rules! objects {
 
 objects! {
     unchanged {
-        Pod(Pod),
-        Node(Node),
         Namespace(Namespace),
         Ip(Ip),
         Vip(Vip),
@@ -155,6 +206,35 @@ impl Object {
             meta.share_with(old.meta());
         }
     }
+}
+
+fn fields_of(object: &impl Serialize) -> Map<String, Value> {
+    serde_json::from_value(json!(object)).unwrap_or_default()
+}
+
+/// Converts a mirrored object, and packs the fields that only the core's type has.
+fn pack_added<O, T>(own: &O, meta: fn(&mut T) -> &mut Meta) -> Arc<T>
+where
+    O: PartialEq + Serialize,
+    T: Mirror<O> + Default + Serialize,
+{
+    let mut object: T = released(own);
+    if object.own() != *own {
+        let known = fields_of(&object);
+        let mut added = fields_of(own);
+        added.retain(|name, _| !known.contains_key(name));
+        meta(&mut object).annotations.insert(SPEC.into(), json!(added).to_string().into());
+    }
+    Arc::new(object)
+}
+
+fn unpack_added<O: DeserializeOwned>(object: &(impl Mirror<O> + Serialize), meta: &Meta) -> Arc<O> {
+    let whole = packed(meta, SPEC).and_then(|mut fields: Map<String, Value>| {
+        fields.extend(fields_of(object));
+        fields.insert("meta".into(), json!(without_packed(meta)));
+        serde_json::from_value(fields.into()).ok()
+    });
+    Arc::new(whole.unwrap_or_else(|| object.own()))
 }
 
 fn pack_fields<B: Clone, A, T: Clone>(object: Arc<Custom<Extended<B, A>, T>>) -> Arc<Custom<B, T>>

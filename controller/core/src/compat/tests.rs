@@ -22,6 +22,12 @@ use crate::world::World;
 #[case(Kind::VpcNatGateway, json!({ "routeFilters": { "export": [] } }))]
 #[case(Kind::BGP_CONF, json!({ "localASN": 1, "pasword": "x", "access": { "vpcs": ["red"] } }))]
 #[case(Kind::TENANT_NETWORK, json!({ "cidr": "10.0.0.0/24" }))]
+#[case(Kind::Pod, json!({ "containers": [{
+    "ports": [{ "name": "web", "containerPort": 80, "hostPort": 8080 }], "readinessProbe": { "tcpSocket": { "port": 80 } },
+}] }))]
+#[case(Kind::VirtualMachineInstance, json!({
+    "networks": [{ "name": "a" }], "domain": { "devices": { "interfaces": [{ "name": "a", "macAddress": "02:00:00:00:00:01" }] } },
+}))]
 fn later_kinds_and_fields_survive_the_released_form(#[case] kind: Kind, #[case] spec: Value) {
     let text = json!({ "metadata": { "name": "a", "uid": "u" }, "spec": spec }).to_string();
     let decoded = Decoder::new(kind).decode(&text).unwrap();

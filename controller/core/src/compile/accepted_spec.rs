@@ -7,7 +7,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::{View, rows};
+use super::rows;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, ObjectRef};
 use crate::model::validate::accepted;
 use crate::model::watched::Object;

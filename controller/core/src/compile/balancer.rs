@@ -8,11 +8,11 @@ use ovsdb::Value;
 
 use super::acl::{self, Direction, FAMILIES};
 use super::rows;
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{CLUSTER_IP_SET, Column, Facts, MemberFact, RowKey, Table};
 use crate::model::io::Config;
+use crate::model::projected::{Balancer, NodeView, SharedUnit};
 use crate::model::strings::digest;
-use crate::model::view::{Balancer, NodeView, SharedUnit};
 use crate::model::watched::{Protocol, ServiceSpec};
 
 /// External id of the rows for Services that Kube-OVN does not have.
@@ -49,11 +49,7 @@ impl Balancer {
     /// For a change of one VIP, OVN recomputes all VIPs of its row.
     fn shards(&self, view: &dyn View) -> u8 {
         let plain = self.is_standard() && self.protocol == Protocol::Tcp && self.affinity.is_none();
-        if plain && self.vpc == view.config().cluster_router {
-            view.stores().datapath().service_shards
-        } else {
-            0
-        }
+        if plain && self.vpc == view.config().cluster_router { view.config().service_shards } else { 0 }
     }
 
     /// The shard that has the VIPs of this address, if there are shards.
@@ -131,8 +127,7 @@ impl Balancer {
 /// Whether OVN can remember each client's backend. With OVN 26.03, whose schema has this column, the userspace
 /// datapath drops every packet of the connection that it learns from.
 pub(super) fn learns_clients(view: &dyn View) -> bool {
-    view.stores().datapath().userspace != Some(true)
-        || !view.has_column("Logical_Switch_Port", "health_checks")
+    view.config().userspace != Some(true) || !view.has_column("Logical_Switch_Port", "health_checks")
 }
 
 /// The `selection_fields` that give each client one backend.

@@ -8,10 +8,10 @@ use ovn_syntax::{DhcpOptions, Family, RaConfigs};
 use ovsdb::Value;
 
 use super::{rows, u2o};
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::ipam::mac;
 use crate::model::compiled::{Column, Facts, Gone, RowKey, Table};
-use crate::model::view::{Allocation, AllocationStatus, PodView, SubnetView};
+use crate::model::projected::{Allocation, AllocationStatus, PodView, SubnetView};
 
 /// The server identifier in replies: an address that no host has.
 const SERVER: &str = "169.254.0.254";
@@ -30,12 +30,12 @@ fn options(v4: bool, text: &str) -> BTreeMap<String, String> {
 
 /// The MTU of the subnet's hosts: its own, the cluster's, or 1,500 bytes minus the tunnel overhead.
 fn mtu(view: &dyn View, spec: &SubnetSpec) -> u32 {
-    if let Some(mtu) = view.stores().datapath().mtu.filter(|_| spec.mtu == 0 && spec.vlan.is_empty()) {
+    if let Some(mtu) = view.config().mtu.filter(|_| spec.mtu == 0 && spec.vlan.is_empty()) {
         return mtu.into();
     }
     let tunnel = match &*view.config().network_type {
         _ if !spec.vlan.is_empty() && !spec.logical_gateway && !spec.u2o_interconnection => 0,
-        "vxlan" if view.stores().datapath().encrypted => 1500 - crds::ipsec::largest_mtu(1500, true, false),
+        "vxlan" if view.config().encrypted => 1500 - crds::ipsec::largest_mtu(1500, true, false),
         "vxlan" => 50,
         "stt" => 72,
         _ => 100,

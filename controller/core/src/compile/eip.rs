@@ -13,9 +13,9 @@ use serde_json::json;
 use super::report::{self, text};
 use super::rows;
 use super::vpc::external;
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
-use crate::model::view::{Allocation, AllocationStatus, EipType, EipView};
+use crate::model::projected::{Allocation, AllocationStatus, EipType, EipView};
 use crate::model::watched::OvnEip;
 
 /// Condition reason: the addresses are allocated.

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::report::{self, Outcome, conflict, invalid, pending};
 use super::rows;
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
 use crate::model::kinds::Typed;
 use crate::model::links::Link;

@@ -5,7 +5,7 @@ use crds::{API_VERSION, keys, net};
 use serde_json::{Value, json};
 
 use super::rows::{self, RowBuilder, root, top};
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Column, Facts, Fields, Gate, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::io::{Config, DefaultUnderlay};
 

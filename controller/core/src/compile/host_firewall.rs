@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use super::View;
 use super::report::{self, invalid};
+use crate::compile::view::View;
 use crate::model::compiled::Facts;
 use crate::model::labels::Labels;
 use crate::model::validate::summary;

@@ -11,7 +11,8 @@ use ipnet::IpNet;
 use serde_json::json;
 
 use super::report::{self, Outcome, invalid};
-use super::{View, gateway_nodes, rows, steering};
+use super::{gateway_nodes, rows, steering};
+use crate::compile::view::View;
 use crate::model::compiled::{Column, Facts, Fields, Gate, Kind};
 use crate::model::links;
 use crate::model::watched::{ConfigMap, Node};

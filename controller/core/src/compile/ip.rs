@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::rows;
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 
 pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {

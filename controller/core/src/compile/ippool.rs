@@ -8,10 +8,10 @@ use ovsdb::Value;
 use serde_json::json;
 
 use super::rows;
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Keep, Kind, ObjectRef, RowKey, Table};
+use crate::model::projected::{IpPoolView, PoolUsage, Usage};
 use crate::model::validate;
-use crate::model::view::{IpPoolView, PoolUsage, Usage};
 
 pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let mut facts = Facts::default();

@@ -15,10 +15,10 @@ use super::generated::{self, Generated};
 use super::nat;
 use super::report::{self, Outcome, conflict, invalid, problem};
 use super::rule_balancer::{Probes, RuleBalancer};
-use crate::compile::View;
 use crate::compile::lookup::lb_rules::{Port, Rule, router_vpc, serving};
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
-use crate::model::view::Allocation;
+use crate::model::projected::Allocation;
 use crate::model::watched::{Protocol, RouterLbRule, SwitchLbRule};
 
 pub(super) fn switch(view: &dyn View, object: &SwitchLbRule, facts: &mut Facts) {

@@ -5,7 +5,7 @@ use ovsdb::Value;
 
 use super::rows;
 pub use crate::compat::compile::copp_name;
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, RowKey, Table};
 
 /// Name prefix of these meters, and of the `Copp` rows that refer to them.

@@ -74,28 +74,28 @@ mod subnet;
 mod tenant_network;
 #[cfg(test)]
 pub(crate) mod tests;
-mod view;
+pub(crate) mod view;
 pub(crate) mod vip;
 mod vlan;
 mod vpc;
 mod vpc_dns;
 
 pub use crate::compat::compile::{Compile, compile};
+pub use crate::compat::reader::View;
 pub use globals::unhonoured as unhonoured_options;
 pub(crate) use policies::{admin_policy, audit, domain_names, peer_sets, policy, policy_gaps};
 pub use subnet::gateway::listed as gateway_nodes;
 pub(crate) use subnet::{querier, u2o};
 pub(crate) use view::Compiler;
-pub use view::View;
 pub(crate) use vpc::{bfd, routes};
 
 use crate::model::compiled::{Facts, Kind};
+use crate::model::projected::{SharedUnit, UnitKey};
 use crate::model::validate::annotations;
-use crate::model::view::{SharedUnit, UnitKey};
 use crate::model::watched::Object;
 
 /// Compiles one unit. A unit whose object is gone has no facts.
-pub(crate) fn facts_of(view: &dyn View, key: &UnitKey) -> Facts {
+pub(crate) fn facts_of(view: &dyn view::View, key: &UnitKey) -> Facts {
     let mut facts = unit(view, key);
     if let Some(object) = key.object()
         && let Some((uid, warning)) = view.stores().annotation_warning(&object)
@@ -114,7 +114,7 @@ pub(crate) fn facts_of(view: &dyn View, key: &UnitKey) -> Facts {
 }
 
 /// The facts of an object that is not stored yet, as far as they do not depend on the world's view of it.
-pub(crate) fn candidate(view: &dyn View, found: &Object) -> Facts {
+pub(crate) fn candidate(view: &dyn view::View, found: &Object) -> Facts {
     let mut facts = match found {
         // Its cost is estimated when it is stored.
         Object::NetworkPolicy(_) => Facts::default(),
@@ -134,7 +134,7 @@ fn unknown_fields(object: &Object, facts: &mut Facts) {
     }
 }
 
-fn unit(view: &dyn View, key: &UnitKey) -> Facts {
+fn unit(view: &dyn view::View, key: &UnitKey) -> Facts {
     match key {
         UnitKey::Globals => globals::compile(view),
         UnitKey::Vpc(name) => vpc::compile(view, name),
@@ -158,7 +158,7 @@ fn unit(view: &dyn View, key: &UnitKey) -> Facts {
     }
 }
 
-fn object(view: &dyn View, found: &Object) -> Facts {
+fn object(view: &dyn view::View, found: &Object) -> Facts {
     let (reference, mut all) = (&found.reference(), Facts::default());
     let facts = &mut all;
     match found {
@@ -192,7 +192,7 @@ fn object(view: &dyn View, found: &Object) -> Facts {
     all
 }
 
-fn shared(view: &dyn View, unit: &SharedUnit) -> Facts {
+fn shared(view: &dyn view::View, unit: &SharedUnit) -> Facts {
     let mut facts = Facts::default();
     match unit {
         SharedUnit::LoadBalancer(extra) => balancer::extra(view, extra, &mut facts),

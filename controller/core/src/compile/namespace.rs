@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::keys;
 
 use super::{meters, policy, restricted, rows};
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 
 pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {

@@ -12,10 +12,10 @@ use ovsdb::Value;
 use serde_json::json;
 
 use super::{balancer, own_node, rows};
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::io::Config;
-use crate::model::view::{Allocation, AllocationStatus, NodeView, Overlay, SubnetView};
+use crate::model::projected::{Allocation, AllocationStatus, NodeView, Overlay, SubnetView};
 use crate::model::watched::StringMap;
 
 pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {

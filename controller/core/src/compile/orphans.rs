@@ -1,6 +1,7 @@
 //! Deletes the cluster-scoped objects whose namespaced owner is gone, which Kubernetes does not do.
 
-use super::{View, report, rows};
+use super::{report, rows};
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate};
 use crate::model::owner::GeneratedFor;
 use crate::model::watched::Object;

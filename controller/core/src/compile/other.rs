@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::rows::{self, NOT_YET};
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Gate, Kind, ObjectRef};
 
 pub(super) fn compile(view: &dyn View, plural: &'static str, namespace: &Arc<str>, name: &Arc<str>) -> Facts {

@@ -13,7 +13,7 @@ use super::acl::{Addresses, Direction, Rule};
 use super::admin_policy::LAST;
 use super::policy::{DROP, NODE};
 use super::rows::{self, DEFAULT_TIER};
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, RowKey, Table};
 use crate::model::links::{Link, UNUSUAL_NODE_PORT};
 use crate::model::watched::{Parsed, Protocol, ServiceSpec};

@@ -14,13 +14,13 @@ use ovsdb::Value;
 use super::subnet::acls;
 use super::subnet::localnet::{self, Segment};
 use super::{dhcp, nat, restricted, rows, security_group, selected, steering, u2o};
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{
     Column, EventFact, Facts, Fields, Gate, Gone, Keep, Kind, KubeFact, ObjectRef, RowKey, Table,
 };
 use crate::model::io::Config;
 use crate::model::port_options;
-use crate::model::view::{
+use crate::model::projected::{
     Allocation, AllocationStatus, INSTANCE, Interface, Interfaces, MACHINE, Placement, PodView, SubnetView,
 };
 use crate::world::details;

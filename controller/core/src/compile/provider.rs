@@ -7,9 +7,9 @@ use std::sync::Arc;
 use serde_json::json;
 
 use super::rows;
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, NodeCondition, ObjectRef};
-use crate::model::view::{ProviderNode, ProviderView};
+use crate::model::projected::{ProviderNode, ProviderView};
 
 /// Reasons of the per-node conditions.
 const SUCCEEDED: &str = "InitOVSBridgeSucceeded";

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use super::View;
 use super::report::{Outcome, problem};
+use crate::compile::view::View;
 use crate::model::compiled::Kind;
 use crate::model::links;
 use crate::model::owner::GeneratedFor;

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::rows::{self, NOT_YET};
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 use crate::model::cost;
 use crate::model::isolation::OVER_BUDGET;
 use crate::model::kinds::HasKind;
+use crate::model::projected::{SubnetView, VpcView};
 use crate::model::validate::subnet::MAX_LABEL;
 use crate::model::validate::{excerpt, summary};
-use crate::model::view::{SubnetView, VpcView};
 use crate::model::watched::Payload;
 
 const PENDING: &str = "Pending";

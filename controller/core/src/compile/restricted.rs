@@ -7,11 +7,11 @@ use std::sync::Arc;
 use crds::keys;
 
 use super::rows;
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::isolation::{NOT_ADMITTED, POD_SECURITY, RESTRICTED};
 use crate::model::port_options::{self, PortVip};
-use crate::model::view::{Allocation, PodView, SubnetView};
+use crate::model::projected::{Allocation, PodView, SubnetView};
 use crate::model::watched::StringMap;
 use crate::stores::Refusal;
 

@@ -10,9 +10,9 @@ use crds::{keys, names};
 use ovsdb::Value;
 
 use super::rows;
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Column, Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
-use crate::model::view::{Allocation, AllocationStatus, RetainedView};
+use crate::model::projected::{Allocation, AllocationStatus, RetainedView};
 
 pub(super) fn compile(view: &dyn View, port: &Arc<str>) -> Facts {
     let mut facts = Facts::default();

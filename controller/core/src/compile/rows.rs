@@ -10,13 +10,13 @@ use ipnet::IpNet;
 use ovn_syntax::Match;
 use ovsdb::Value;
 
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{
     Column, Columns, EntryFact, EventFact, Facts, Fields, Gate, KubeFact, MemberFact, ObjectRef, RowFact,
     RowKey, Table,
 };
+use crate::model::projected::{Allocation, SharedUnit};
 use crate::model::validate::subnet::MAX_LABEL;
-use crate::model::view::{Allocation, SharedUnit};
 use crate::model::watched::StringMap;
 
 /// Traffic to a managed subnet is routed normally, overriding lower policies.

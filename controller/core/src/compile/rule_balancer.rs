@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use ovsdb::Value;
 
+use crate::compile::balancer;
 use crate::compile::lookup::routers;
 use crate::compile::rows::{self, RULE_OWNER};
-use crate::compile::{View, balancer};
+use crate::compile::view::View;
 use crate::model::compiled::{Column, EntryFact, Facts, Gone, MemberFact, RowKey, Table};
-use crate::model::view::SharedUnit;
+use crate::model::projected::SharedUnit;
 use crate::model::watched::Protocol;
 
 /// A backend is taken out after three failed checks, and put back after two good ones.

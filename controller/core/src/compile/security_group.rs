@@ -13,14 +13,14 @@ use serde_json::json;
 use super::acl::{self, Direction, FAMILIES};
 use super::report::{self, Outcome, conflict, found, invalid};
 use super::rows::{self, DEFAULT_TIER};
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{EntryFact, Facts, Kind, ObjectRef, RowKey, SECURITY_GROUP, Table};
 use crate::model::cost;
 use crate::model::links::Link;
 use crate::model::port_options::{self, PortVip};
+use crate::model::projected::{Allocation, PodView, SharedUnit, SubnetView};
 use crate::model::settings::access;
 use crate::model::validate::summary;
-use crate::model::view::{Allocation, PodView, SharedUnit, SubnetView};
 use crate::model::watched::SecurityGroup;
 
 const DENY_ALL: &str = "kubeovn_deny_all";

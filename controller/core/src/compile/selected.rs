@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use super::admin_policy::{self, Part};
 use super::{gateway, peer_sets, policy, policy_gaps, rows, steering};
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::isolation::OVER_BUDGET;
+use crate::model::projected::Allocation;
 use crate::model::selector::PodSelector;
-use crate::model::view::Allocation;
 use crate::stores::SHARED_NUMBERS;
 
 /// Adds the memberships of one interface. `grouped` is as in [`Part`]. Returns whether an egress gateway selects it.

@@ -1,7 +1,8 @@
 //! Reports the added fields, and their annotations, that have no effect.
 
+use super::rows;
 use super::service::pools::Pool;
-use super::{View, rows};
+use crate::compile::view::View;
 use crate::model::compiled::Facts;
 use crate::model::settings::{PoolSettings, Setting, access, route_filters};
 use crate::model::validate;

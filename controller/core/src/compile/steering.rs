@@ -9,7 +9,8 @@ use crds::net::{self, Family};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use super::report::{self, Outcome, invalid};
-use super::{View, acl, rows};
+use super::{acl, rows};
+use crate::compile::view::View;
 use crate::model::compiled::Facts;
 use crate::model::strings::digest;
 use crate::model::validate;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
-use crate::compat::facts::RowKey;
-use crate::model::compiled::Facts;
-use crate::model::view::{
+use crate::model::compiled::{Facts, RowKey};
+use crate::model::config::Config;
+use crate::model::projected::{
     Allocation, AllocationStatus, EipView, FailoverState, Interfaces, IpPoolView, NodeGate, NodeView,
     Overlay, PodView, PoolUsage, ProviderView, RetainedView, Selecting, SubnetView, UnitKey, Usage, VipView,
     VlanView, VmView, VpcView,
@@ -14,9 +14,9 @@ use crate::model::view::{
 use crate::stores::StoreReader;
 
 /// The inputs of compile functions. The engine implements it and records every call.
-pub trait View {
+pub(crate) trait View {
     /// The controller's configuration. Constant for the process, not recorded.
-    fn config(&self) -> &crate::model::io::Config;
+    fn config(&self) -> &Config;
     /// A pod.
     fn pod(&self, namespace: &str, name: &str) -> Option<Arc<PodView>>;
     /// A node.

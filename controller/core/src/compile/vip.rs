@@ -14,9 +14,9 @@ use serde_json::json;
 
 use super::report;
 use super::rows::{self, NOT_YET};
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Keep, Kind, ObjectRef, RowKey, Table};
-use crate::model::view::{Allocation, AllocationStatus, SubnetView, VipView};
+use crate::model::projected::{Allocation, AllocationStatus, SubnetView, VipView};
 use crate::model::watched::Vip;
 
 /// Condition reason: the addresses are allocated.

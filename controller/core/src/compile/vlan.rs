@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde_json::json;
 
 use super::rows;
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 
 /// Condition reason: deletion is waiting for its Subnets.

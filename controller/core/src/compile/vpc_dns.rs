@@ -12,7 +12,7 @@ use super::generated::{self, Generated};
 use super::report::{self, Outcome, conflict, found, invalid, pending, problem};
 use super::rows;
 use super::steering;
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::links::Link;
 use crate::model::validate::summary;
@@ -89,7 +89,7 @@ fn generate(view: &dyn View, dns: &VpcDns, facts: &mut Facts) -> Outcome<String>
         Some(Object::Workload(_, cluster)) => settings.get("coredns-image").unwrap_or(&cluster.image),
         _ => setting("coredns-image")?,
     };
-    let (mut annotations, env) = match stores.datapath().secondary {
+    let (mut annotations, env) = match view.config().secondary {
         true => (attached(view, spec)?, json!([])),
         false => with_api_interface(view, settings, setting("nad-provider")?, &spec.subnet)?,
     };

@@ -35,7 +35,7 @@ pub fn unsupported(_: &crate::model::watched::StringMap) -> Option<Error> {
     None
 }
 
-pub use crate::model::view::{Allocation, Usage};
+pub use crate::model::projected::{Allocation, Usage};
 
 /// The released name of [`Allocation`].
 #[doc(hidden)]

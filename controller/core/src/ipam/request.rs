@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crds::keys;
 
 use super::mac::{self, Mac};
-use crate::model::view::Allocation;
+use crate::model::projected::Allocation;
 
 /// An address family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -17,7 +17,7 @@ use super::mac::{self, Mac};
 use super::pool::{Draw, Layout, Named, Pool, Refusal};
 use super::ranges::Ranges;
 use super::request::{Error, Family, Request};
-use crate::model::view::Allocation;
+use crate::model::projected::Allocation;
 
 /// Only bounds the loop: among 2^46 MACs a collision is very unlikely.
 const MAC_DRAWS: u32 = 64;

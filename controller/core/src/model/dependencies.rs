@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::model::compiled::{Kind, ObjectRef, RowKey};
 pub(crate) use crate::model::links::Link;
-use crate::model::view::{Selecting, UnitKey};
+use crate::model::projected::{Selecting, UnitKey};
 use crate::model::watched::Protocol;
 
 /// Namespace and name.
@@ -88,7 +88,7 @@ pub(crate) enum ReadKey {
     RouterGateways(Arc<str>),
     Kept(Arc<str>),
     Other(&'static str, Arc<str>, Arc<str>),
-    /// [`crate::compile::View::has_column`]: the schema as a whole, which changes
+    /// [`crate::compile::view::View::has_column`]: the schema as a whole, which changes
     /// with the server's version only.
     Schema,
     Store(StoreKey),

@@ -9,8 +9,8 @@ use serde::Serialize;
 use crate::model::compiled::{EventFact, Kind, ObjectRef};
 use crate::model::objects::Object;
 
-/// Validated settings from flags and environment.
-#[derive(Clone, Debug, Serialize)]
+/// Validated settings from flags and environment. New ones go into [`super::config::Config`].
+#[derive(Clone, Debug, Default, Serialize)]
 #[allow(missing_docs)]
 pub struct Config {
     /// `--cluster-router`.

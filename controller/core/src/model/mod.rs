@@ -2,8 +2,8 @@
 
 pub(crate) mod block_list;
 pub(crate) mod compiled;
+pub mod config;
 pub(crate) mod cost;
-pub mod datapath;
 pub mod decode;
 pub(crate) mod dependencies;
 pub mod io;
@@ -13,6 +13,7 @@ pub(crate) mod labels;
 pub(crate) mod links;
 pub(crate) mod owner;
 pub(crate) mod port_options;
+pub(crate) mod projected;
 pub mod reasons;
 pub mod resource;
 pub(crate) mod review;
@@ -22,8 +23,7 @@ pub mod strings;
 pub mod update;
 pub mod validate;
 pub mod verify;
-pub mod view;
 pub(crate) mod watched;
 
-pub use crate::compat::{facts, keys, objects};
+pub use crate::compat::{datapath, facts, keys, objects, view};
 pub use compiled::monitored_tables;

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use super::{Core, Counters};
 use crate::model::compiled::{Keep, Kind, ObjectRef, RowKey, Table};
+use crate::model::projected::UnitKey;
 use crate::model::verify::Differences;
-use crate::model::view::UnitKey;
 use crate::reconcile::publish::Source;
 
 /// The most warnings about isolation in a status.
@@ -167,7 +167,7 @@ impl Core {
     fn allocations_of(&self, object: &ObjectRef) -> Value {
         let port = match object.kind {
             Kind::Pod => {
-                let pod = self.world.pod(&object.namespace, &object.name);
+                let pod = self.world.pod_view(&object.namespace, &object.name);
                 let machine = pod.as_ref().and_then(|pod| pod.machine(self.world.config()));
                 let base = machine.unwrap_or(&object.name);
                 crds::names::pod_port(base, &object.namespace, crds::keys::DEFAULT_PROVIDER)
@@ -177,8 +177,8 @@ impl Core {
             _ => return Value::Null,
         };
         match self.world.lease(&port) {
-            crate::model::view::AllocationStatus::Held(allocation) => json!({ "held": *allocation }),
-            crate::model::view::AllocationStatus::Refused(reason, message) => {
+            crate::model::projected::AllocationStatus::Held(allocation) => json!({ "held": *allocation }),
+            crate::model::projected::AllocationStatus::Refused(reason, message) => {
                 json!({ "refused": { "reason": reason, "message": message } })
             }
             _ => Value::Null,

@@ -19,12 +19,12 @@ use std::sync::Arc;
 
 use crate::compile::{Compiler, policy};
 use crate::model::compiled::{EventFact, Facts, Fields, Keep, Kind, ObjectRef, RowKey, Table};
-use crate::model::datapath::Datapath;
+use crate::model::config::Config;
 use crate::model::dependencies::ReadKey;
-use crate::model::io::{Config, Input, Output};
+use crate::model::io::{Input, Output};
 use crate::model::isolation::{Isolation, NOT_ADMITTED, OVER_BUDGET, RESTRICTED};
+use crate::model::projected::UnitKey;
 use crate::model::update::Update;
-use crate::model::view::UnitKey;
 use crate::reconcile::commit::{self, Commit};
 use crate::reconcile::desired::Desired;
 use crate::reconcile::engine::{Engine, SchemaFacts};
@@ -81,7 +81,7 @@ pub struct Counters {
 
 /// The controller without its I/O.
 pub struct Core {
-    world: World,
+    pub(crate) world: World,
     engine: Engine,
     schema: SchemaFacts,
     desired: Desired,
@@ -113,7 +113,7 @@ pub struct Core {
 impl Core {
     pub(crate) fn with_compiler(config: Config, compile: Compiler) -> Self {
         Self {
-            world: World::new(Arc::new(config)),
+            world: World::with_config(Arc::new(config)),
             engine: Engine::new(compile),
             schema: SchemaFacts::default(),
             desired: Desired::default(),
@@ -135,13 +135,6 @@ impl Core {
     #[must_use]
     pub fn with_isolation(mut self, isolation: Isolation) -> Self {
         self.world.stores_mut().isolation = isolation;
-        self
-    }
-
-    /// Describes the nodes' datapath, before the first input.
-    #[must_use]
-    pub fn with_datapath(mut self, datapath: Datapath) -> Self {
-        self.world.stores_mut().datapath = datapath;
         self
     }
 
@@ -200,13 +193,13 @@ impl Core {
                     self.schema = SchemaFacts(Some(schema.clone()));
                     self.engine.invalidate(&self.world, &ReadKey::Schema);
                 }
-                let config = self.world.config().clone();
+                let config = self.world.config.clone();
                 let keys = self.commit.loaded(&config, &self.desired, replica, &changes, schema);
                 self.note_backends(&changes);
                 self.note_ports(&keys);
             }
             Input::NbChanged { replica, changes } => {
-                let config = self.world.config().clone();
+                let config = self.world.config.clone();
                 let keys = self.commit.changed(&config, &self.desired, replica, &changes);
                 self.note_backends(&changes);
                 self.note_ports(&keys);
@@ -271,7 +264,7 @@ impl Core {
             }
             self.started = true;
             self.world.restore_leases(&self.commit.ports());
-            let config = self.world.config();
+            let config = &self.world.config;
             let fixed = [
                 UnitKey::Globals,
                 UnitKey::Vpc(config.cluster_router.clone()),
@@ -308,7 +301,7 @@ impl Core {
         }
         self.hold_rows(first || elected);
         // Queue the events before commit failures are reported, since they determine a failure's reason.
-        for event in self.world.take_news() {
+        for event in self.world.take_events() {
             self.publish.tell(event);
         }
         units.extend(self.commit.take_notified());

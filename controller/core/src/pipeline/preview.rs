@@ -8,18 +8,17 @@ use serde::Serialize;
 use super::Core;
 use crate::compile::Compiler;
 use crate::model::compiled::Fields;
-use crate::model::datapath::Datapath;
-use crate::model::io::{Config, Input};
+use crate::model::config::Config;
+use crate::model::io::Input;
 use crate::model::isolation::Isolation;
-use crate::model::objects::Object;
+use crate::model::projected::UnitKey;
 use crate::model::update::{Decoded, Update};
-use crate::model::view::UnitKey;
+use crate::model::watched::Object;
 
 /// A core's inputs. Objects and rows are shared, so this is cheap to take and can be used on another thread.
 pub struct Fork {
     config: Config,
     isolation: Isolation,
-    datapath: Datapath,
     compile: Compiler,
     inputs: Vec<Update>,
     unix_s: i64,
@@ -56,11 +55,10 @@ impl Core {
             .map(|(kind, objects)| Update::Listed(kind, objects.into_iter().map(Decoded).collect()))
             .collect();
         inputs.push(Input::NbLoaded { replica, changes, schema: self.schema.0.clone()? }.into());
-        let (config, compile) = (Config::clone(self.world.config()), self.engine.compiler());
+        let (config, compile) = (Config::clone(&self.world.config), self.engine.compiler());
         Some(Fork {
             config,
             isolation: *self.world.stores().isolation(),
-            datapath: self.world.stores().datapath(),
             compile,
             inputs,
             unix_s: self.unix_s,
@@ -75,27 +73,25 @@ impl Core {
 }
 
 impl Fork {
-    /// Takes as long as a startup without the lists.
-    pub fn preview(self, objects: Vec<Object>) -> Preview {
-        let mut core = Core::with_compiler(self.config, self.compile)
-            .with_isolation(self.isolation)
-            .with_datapath(self.datapath);
+    /// Applies the objects to the copy. This takes as long as a startup without the lists.
+    pub fn apply(self, objects: Vec<Decoded>) -> Preview {
+        let mut core = Core::with_compiler(self.config, self.compile).with_isolation(self.isolation);
         for input in self.inputs {
             core.update(0, self.unix_s, input);
         }
         core.settle_as_leader();
-        core.world.take_news();
+        core.world.take_events();
         let pending: BTreeSet<_> = core.plan().into_iter().collect();
 
         let mut units: BTreeSet<_> =
             objects.iter().filter_map(|object| UnitKey::of(&object.reference())).collect();
         let mut pods = Vec::new();
         let first_node = core.node_addresses().into_iter().next().map(|(name, _)| name).unwrap_or_default();
-        for mut object in objects {
+        for Decoded(mut object) in objects {
             let reference = object.reference();
             if let Object::Pod(pod) = &mut object
                 && !pod.host_network
-                && core.world.find(&reference).is_none()
+                && core.world.object(&reference).is_none()
             {
                 // A pod gets its ports only once it is scheduled.
                 if pod.node.is_empty() {
@@ -107,11 +103,11 @@ impl Fork {
             if let Object::Subnet(subnet) = &mut object {
                 Arc::make_mut(subnet).meta.finalizers = [crds::keys::FINALIZER.into()].into();
             }
-            core.world.apply(self.unix_s, object);
+            core.world.insert(self.unix_s, object);
         }
         units.extend(core.settle_as_leader());
 
-        let mut events: Vec<_> = core.world.take_news().into_iter().map(|pending| pending.event).collect();
+        let mut events: Vec<_> = core.world.take_events().into_iter().map(|pending| pending.event).collect();
         let mut problems = BTreeSet::new();
         for unit in &units {
             let facts = core.engine.full(&core.world, &core.schema, unit);

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use crds::names;
 
 use crate::model::compiled::{Kind, ObjectRef, RowKey};
-use crate::model::datapath::Datapath;
+use crate::model::config::Config;
 use crate::model::dependencies::{Name, PortName, ReadKey, StoreKey};
 use crate::model::isolation::{Isolation, Profile};
 use crate::model::labels::Labels;
@@ -51,7 +51,7 @@ type Age = (i64, Arc<str>, Arc<str>);
 
 pub(crate) struct Stores {
     pub(crate) isolation: Isolation,
-    pub(crate) datapath: Datapath,
+    pub(crate) config: Arc<Config>,
     pub(crate) tenancy: Tenancy,
     budgets: Budgets,
     enclosure: Enclosure,
@@ -83,10 +83,14 @@ pub(crate) struct Stores {
 }
 
 impl Stores {
+    pub(crate) fn with_config(config: Arc<Config>) -> Self {
+        Self { config, ..Self::new() }
+    }
+
     pub(crate) fn new() -> Self {
         Self {
             isolation: Isolation::default(),
-            datapath: Datapath::default(),
+            config: Arc::default(),
             tenancy: Tenancy::new(),
             budgets: Budgets::new(),
             enclosure: Enclosure::new(),

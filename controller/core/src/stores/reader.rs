@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 
 use super::{COMPETING, Store, StoreKey, Stores};
 use crate::model::compiled::{Kind, ObjectRef, RowKey, Table};
-use crate::model::datapath::Datapath;
+use crate::model::config::Config;
 use crate::model::dependencies::{PortName, ReadKey};
 use crate::model::isolation::Isolation;
 use crate::model::kinds::Typed;
@@ -184,8 +184,8 @@ impl<'a> StoreReader<'a> {
     }
 
     /// Constant for the process, not recorded.
-    pub(crate) fn datapath(self) -> Datapath {
-        self.stores.datapath
+    pub(crate) fn config(self) -> &'a Config {
+        &self.stores.config
     }
 
     /// The kinds whose objects are unknown, because listing them is forbidden.

@@ -15,8 +15,7 @@ use crate::model::links::{self, Link};
 use crate::model::owner::GeneratedFor;
 use crate::model::verify::Differences;
 use crate::model::watched::{
-    AGENT_IMAGE, DEFAULT_EXTERNAL_SUBNET, Pod, TenantNetwork, TenantNetworkClass, VpcEgressGateway,
-    VpcNatGateway,
+    DEFAULT_EXTERNAL_SUBNET, Pod, TenantNetwork, TenantNetworkClass, VpcEgressGateway, VpcNatGateway,
 };
 
 /// Stays in the default VPC, whichever Vpc lists it or does not.
@@ -270,6 +269,6 @@ impl<'a> StoreReader<'a> {
             })
             .flat_map(|(uid, ..)| self.linked::<Pod>(Link::Owner(uid.clone())))
             .filter(|it| it.meta.namespace == *namespace && *it.meta.name == *pod)
-            .any(|it| it.meta.annotations.get(AGENT_IMAGE) == Some(&config.image))
+            .any(|it| it.agent_image.as_ref() == Some(&config.image))
     }
 }

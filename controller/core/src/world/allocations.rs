@@ -19,7 +19,7 @@ use super::{ReadKey, World, admission};
 use crate::ipam::{Choice, Error, Family, Ipam, Request, mac};
 use crate::model::compiled::Kind;
 use crate::model::isolation::NOT_ADMITTED;
-use crate::model::view::{Allocation, AllocationStatus};
+use crate::model::projected::{Allocation, AllocationStatus};
 use crate::model::watched::Meta;
 
 /// Who wants a port.
@@ -151,7 +151,7 @@ impl World {
         let port: Arc<str> = names::pod_port(name, namespace, keys::DEFAULT_PROVIDER).into();
         let interfaces = self.interfaces(namespace, name);
         let replaced = interfaces.is_some_and(|interfaces| !interfaces.default);
-        if !replaced && self.pod(namespace, name).is_some_and(|pod| pod.wants_network) {
+        if !replaced && self.pod_view(namespace, name).is_some_and(|pod| pod.wants_network) {
             self.note_owner_of(&port, namespace, name);
             self.allocations.wanted.insert(port.clone(), Owner::Pod(namespace.clone(), name.clone()));
             self.allocations.departed.remove(&port);

@@ -9,8 +9,8 @@ use serde::Deserialize;
 
 use super::allocations::Owner;
 use super::{World, project};
+use crate::model::projected::{Interface, Interfaces};
 use crate::model::strings::json_ignoring_case;
-use crate::model::view::{Interface, Interfaces};
 use crate::model::watched::{Meta, Nad, NadKind, StringMap};
 use crate::stores::{SYSTEM_NAMESPACE, Tracked};
 
@@ -249,7 +249,7 @@ impl World {
             }
         }
         // A pod that got its default interface from Weir keeps it.
-        interfaces.default = !self.stores.datapath.secondary || project::allocated(meta);
+        interfaces.default = !self.config.secondary || project::allocated(meta);
         for (selection, _) in all.iter_mut().filter(|(_, key)| *key == keys::DEFAULT_NETWORK) {
             interfaces.default = false;
             nads.extend(self.attachments.qualify_default(meta, selection));
@@ -330,7 +330,7 @@ impl World {
             return self.want_vm(&(namespace.clone(), machine));
         }
         self.requeue_retained_of(namespace, name);
-        let wants = self.pod(namespace, name).is_some_and(|pod| pod.wants_network);
+        let wants = self.pod_view(namespace, name).is_some_and(|pod| pod.wants_network);
         let pod: Name = (namespace.clone(), name.clone());
         let new = self.attachments.pods.get(&pod).filter(|_| wants).cloned();
         let list = new.iter().flat_map(|interfaces| &interfaces.list);

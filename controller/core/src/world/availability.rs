@@ -53,7 +53,7 @@ impl World {
             _ if demand.from.is_some() => Ok(()),
             _ if self.ipam.lease(&request.port).is_some_and(|held| self.fits(held, request)) => Ok(()),
             Owner::Pod(namespace, name) | Owner::Attachment(namespace, name, _) => {
-                let node = self.pod(namespace, name).and_then(|pod| self.nodes.get(&pod.node));
+                let node = self.pod_view(namespace, name).and_then(|pod| self.nodes.get(&pod.node));
                 self.narrow_to(node.map(|node| &*node.object), request)
                     .and_then(|()| self.check_quota(namespace, request))
             }

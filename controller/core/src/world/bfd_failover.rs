@@ -18,7 +18,7 @@ use std::sync::Arc;
 use sha2::{Digest, Sha256};
 
 use super::{ByName, ReadKey, World};
-use crate::model::view::{Allocation, FailoverState};
+use crate::model::projected::{Allocation, FailoverState};
 
 /// Priorities of a port's first gateway: initial, and after a BFD result.
 pub(crate) const FIRST: i64 = 100;
@@ -337,7 +337,7 @@ impl World {
         let Some(port) = self.sessions.ports.get(name) else { return false };
         let Some(eip) = self.ovn_eip(name) else { return false };
         let on_first = |peer: &Arc<Allocation>| {
-            let chassis = self.node(&peer.port).and_then(|node| node.chassis.clone());
+            let chassis = self.node_view(&peer.port).and_then(|node| node.chassis.clone());
             port.of.is_some() && chassis == port.of
         };
         let peers = self.peers(&eip.subnet);

@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use super::{ByName, World};
 use crate::model::io::Config;
 use crate::model::labels::Labels;
-use crate::model::view::{SubnetView, VpcView};
+use crate::model::projected::{SubnetView, VpcView};
 use crate::model::watched::StringMap;
 use crate::stores::{Relation, SYSTEM_NAMESPACE};
 

@@ -12,7 +12,7 @@ use super::allocations::Owner;
 use super::{ByName, ReadKey, Views, World, restore};
 use crate::ipam::{Error, Request, mac};
 use crate::model::links::{self, Link, OVN_EIP_USERS};
-use crate::model::view::{Allocation, EXTERNAL_TAKES, EipType, EipView, VpcView};
+use crate::model::projected::{Allocation, EXTERNAL_TAKES, EipType, EipView, VpcView};
 use crate::model::watched::{Object, OvnEip};
 
 /// All OvnEips.

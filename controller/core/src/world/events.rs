@@ -6,16 +6,16 @@ use crds::{keys, names};
 
 use super::World;
 use crate::model::compiled::{EventFact, Gate, Kind, ObjectRef};
-use crate::model::view::{Allocation, UnitKey};
+use crate::model::projected::{Allocation, UnitKey};
 use crate::model::watched::{Pod, Subnet};
 
 /// An event to emit once the unit's rows are committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PendingEvent {
+pub(crate) struct UnitEvent {
     /// The unit.
-    pub unit: UnitKey,
+    pub(crate) unit: UnitKey,
     /// The event to emit.
-    pub event: EventFact,
+    pub(crate) event: EventFact,
 }
 
 /// The reason of the event for a change of port security.
@@ -52,7 +52,7 @@ impl World {
             message: message.into(),
             gate: Gate::Committed,
         };
-        self.events.push(PendingEvent { unit, event });
+        self.events.push(UnitEvent { unit, event });
     }
 
     /// Emits events for a gateway change. The one for a change to distributed waits until the centralized

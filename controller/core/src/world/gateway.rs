@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::{names, net};
 
 use super::World;
-use crate::model::view::SubnetView;
+use crate::model::projected::SubnetView;
 
 impl World {
     /// Recomputes the interim gateway after a change of allocations, spec or router port.

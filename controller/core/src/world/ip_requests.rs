@@ -10,7 +10,7 @@ use super::{World, attachments, networks, project, retain};
 use crate::ipam::{Choice, Error, PoolRequest, Request, entry_of, pool_request};
 use crate::model::compiled::Kind;
 use crate::model::port_options;
-use crate::model::view::{Interface, PodView};
+use crate::model::projected::{Interface, PodView};
 use crate::model::watched::{Ip, Meta};
 
 /// The longest name of a Kubernetes object.
@@ -81,12 +81,13 @@ impl World {
             Owner::U2o(subnet) => {
                 self.u2o_request(subnet, request).map(|request| Some((request, None))).into()
             }
-            Owner::Pod(namespace, name) => {
-                self.pod(namespace, name).map_or(Ok(None), |pod| self.pod_request(&pod, meta, request)).into()
-            }
+            Owner::Pod(namespace, name) => self
+                .pod_view(namespace, name)
+                .map_or(Ok(None), |pod| self.pod_request(&pod, meta, request))
+                .into(),
             Owner::Attachment(namespace, name, provider) => {
                 let (pod, interface) =
-                    (self.pod(namespace, name), self.attachments.interface(namespace, name, provider));
+                    (self.pod_view(namespace, name), self.attachments.interface(namespace, name, provider));
                 let ask =
                     |pod: Arc<PodView>| self.attachment_request((&pod, meta), provider, interface, request);
                 pod.map_or(Ok(None), ask).into()

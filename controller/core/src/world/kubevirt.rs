@@ -14,8 +14,8 @@ use super::allocations::Owner;
 use super::retain::WorkloadKey;
 use super::{World, project};
 use crate::model::compiled::Kind;
-use crate::model::view::{Allocation, MACHINE, Placement, VmView};
-use crate::model::watched::{GUEST_MAC, Meta, Migration, Pod, Vm};
+use crate::model::projected::{Allocation, MACHINE, Placement, VmView};
+use crate::model::watched::{Meta, Migration, Pod, Vm};
 use crate::stores::Tracked;
 
 /// Namespace and name.
@@ -91,7 +91,7 @@ impl World {
         if !same {
             self.queue_idle(&key);
         }
-        if old.as_ref().and_then(|old| old.template.get(GUEST_MAC)) != machine.template.get(GUEST_MAC) {
+        if old.as_ref().and_then(|old| old.guest_mac.as_ref()) != machine.guest_mac.as_ref() {
             self.project_vm_interfaces(&name);
         }
         if old.is_none_or(|old| old.node != machine.node) {
@@ -131,7 +131,7 @@ impl World {
     /// Updates the index of VM pods.
     pub(super) fn note_vm(&mut self, namespace: &Arc<str>, pod: &Arc<str>) {
         let config = self.config.clone();
-        let view = self.pod(namespace, pod);
+        let view = self.pod_view(namespace, pod);
         let now = view.as_ref().and_then(|view| view.machine(&config)).cloned();
         let key: Name = (namespace.clone(), pod.clone());
         let before = self.vms.of_pod(namespace, pod).cloned();

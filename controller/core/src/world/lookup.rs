@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::World;
 use crate::model::compiled::{Kind, ObjectRef, RowKey};
 use crate::model::io::Config;
-use crate::model::view::{
+use crate::model::projected::{
     Allocation, AllocationStatus, EipView, FailoverState, Interfaces, IpPoolView, NodeGate, NodeView,
     Overlay, PodView, PoolUsage, ProviderView, RetainedView, Selecting, SubnetView, Usage, VipView, VlanView,
     VmView, VpcView,
@@ -43,7 +43,7 @@ impl World {
         &self.config
     }
     /// See [`crate::compile::View::pod`].
-    pub fn pod(&self, namespace: &str, name: &str) -> Option<Arc<PodView>> {
+    pub(crate) fn pod_view(&self, namespace: &str, name: &str) -> Option<Arc<PodView>> {
         self.stored_pod(namespace, name).map(|s| s.view.clone())
     }
     /// The interned namespace and name of a pod.
@@ -54,7 +54,7 @@ impl World {
         }
     }
     /// See [`crate::compile::View::node`].
-    pub fn node(&self, name: &str) -> Option<Arc<NodeView>> {
+    pub(crate) fn node_view(&self, name: &str) -> Option<Arc<NodeView>> {
         self.nodes.get(name).map(|s| s.view.clone())
     }
     /// See [`crate::compile::View::provider_network`].

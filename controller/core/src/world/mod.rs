@@ -62,15 +62,17 @@ use crds::net::DualIps;
 
 use crate::ipam::{Ipam, mac};
 use crate::model::compiled::{Kind, ObjectRef, RowKey};
-use crate::model::io::Config;
-use crate::model::view::{NodeGate, NodeView, Overlay, PodView, Selecting, SubnetView, Usage, VpcView};
+use crate::model::config::Config;
+use crate::model::projected::{NodeGate, NodeView, Overlay, PodView, Selecting, SubnetView, Usage, VpcView};
 use crate::model::watched::{Ip, Namespace, Node, Other, Pod, StringMap, Subnet, Vpc};
 use crate::stores::{Relation, StoreReader, Stores, Tracked};
 
+pub use crate::compat::world::PendingEvent;
 use crate::model::dependencies::ReadKey;
 pub(crate) use bfd_failover::{FIRST, LOWERED, RAISED, TURN};
+pub use events::SECURITY_UPDATED;
+pub(crate) use events::UnitEvent;
 pub(crate) use events::details;
-pub use events::{PendingEvent, SECURITY_UPDATED};
 pub use restore::PortRow;
 
 /// Kinds that must be listed before anything is compiled.
@@ -92,7 +94,7 @@ struct Stored<T, V> {
 
 /// Everything known about the cluster.
 pub struct World {
-    config: Arc<Config>,
+    pub(crate) config: Arc<Config>,
     pods: ByName<ByName<Stored<Pod, PodView>>>,
     nodes: ByName<Stored<Node, NodeView>>,
     namespaces: ByName<Stored<Namespace, NamespaceView>>,
@@ -165,15 +167,15 @@ pub struct World {
     sums: BTreeMap<Kind, (usize, u64)>,
     changed: BTreeSet<ReadKey>,
     touched: BTreeSet<ObjectRef>,
-    events: Vec<PendingEvent>,
+    events: Vec<UnitEvent>,
 }
 
 impl World {
     /// An empty world.
-    pub fn new(config: Arc<Config>) -> Self {
+    pub(crate) fn with_config(config: Arc<Config>) -> Self {
         Self {
             ipam: Ipam::new(config.seed),
-            config,
+            config: config.clone(),
             pods: BTreeMap::new(),
             nodes: BTreeMap::new(),
             namespaces: BTreeMap::new(),
@@ -192,7 +194,7 @@ impl World {
             attachments: attachments::Attachments::default(),
             vms: kubevirt::Vms::default(),
             others: BTreeMap::new(),
-            stores: Stores::new(),
+            stores: Stores::with_config(config),
             node_names: Arc::default(),
             node_index: nodes::NodeIndex::default(),
             listed_subnets: Relation::default(),
@@ -279,7 +281,7 @@ impl World {
         keys
     }
 
-    /// See [`crate::compile::View::stores`].
+    /// See [`crate::compile::view::View::stores`].
     pub(crate) fn stores(&self) -> StoreReader<'_> {
         self.stores.reader()
     }
@@ -290,7 +292,7 @@ impl World {
     }
 
     /// The events since the last call.
-    pub fn take_news(&mut self) -> Vec<PendingEvent> {
+    pub(crate) fn take_events(&mut self) -> Vec<UnitEvent> {
         std::mem::take(&mut self.events)
     }
 

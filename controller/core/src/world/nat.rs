@@ -9,7 +9,7 @@ use super::allocations::Owner;
 use super::{ReadKey, World};
 use crate::ipam::{Error, Family, Request};
 use crate::model::kinds::Typed;
-use crate::model::view::nat_port;
+use crate::model::projected::nat_port;
 use crate::model::watched::{DEFAULT_EXTERNAL_SUBNET, IptablesEip, Object};
 
 /// Its subnet, which the label fixes once it has an address.

@@ -10,7 +10,7 @@ use super::subnet_acceptance::{self, Context};
 use super::{ReadKey, Stored, World, eips, querier, vpcs};
 use crate::ipam::mac;
 use crate::model::compiled::RowKey;
-use crate::model::view::{NodeGate, Overlay, Selecting, SubnetView, VpcView};
+use crate::model::projected::{NodeGate, Overlay, Selecting, SubnetView, VpcView};
 use crate::model::watched::{Subnet, Vpc};
 
 /// Whether the subnet has Weir's finalizer.

@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use super::World;
 use crate::model::labels::Labels;
-use crate::model::view::Selecting;
+use crate::model::projected::Selecting;
 use crate::model::watched::StringMap;
 
 impl World {

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::{ReadKey, Stored, World, project, providers};
-use crate::model::view::NodeGate;
+use crate::model::projected::NodeGate;
 use crate::model::watched::Node;
 use crate::stores::Relation;
 

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use crds::keys;
 
 use super::{ReadKey, Stored, World, project};
-use crate::model::view::PodView;
+use crate::model::projected::PodView;
 use crate::model::watched::{Namespace, Pod};
 
 impl World {
     pub(super) fn set_pod(&mut self, unix_s: i64, pod: Arc<Pod>) {
         let (namespace, name) = (pod.meta.namespace.clone(), pod.meta.name.clone());
         let mut view = project::pod(&pod, unix_s, self.config.keep_vm_ip);
-        view.networks |= self.stores.datapath.secondary;
+        view.networks |= self.config.secondary;
         view.networks |= self.port_taken(&namespace, view.machine(&self.config).unwrap_or(&name)).is_some();
         let old = self.stored_pod(&namespace, &name).map(|s| (s.view.clone(), s.object.meta.deleting_at));
         let answers = |pod: &Pod| pod.meta.annotations.get(keys::AAPS).cloned();

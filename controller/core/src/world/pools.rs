@@ -11,8 +11,8 @@ use ipnet::IpNet;
 
 use super::{ByName, Views, World};
 use crate::ipam::{PoolSpec, Ranges};
+use crate::model::projected::{IpPoolView, PoolUsage};
 use crate::model::validate::accepted;
-use crate::model::view::{IpPoolView, PoolUsage};
 use crate::model::watched::IpPool;
 use crate::stores::Relation;
 

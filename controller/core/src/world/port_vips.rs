@@ -75,7 +75,7 @@ impl World {
     /// A pod or its interfaces have changed, or it is gone.
     pub(super) fn note_port_vips(&mut self, namespace: &Arc<str>, name: &Arc<str>) {
         let mut new = BTreeSet::new();
-        if let Some(pod) = self.pod(namespace, name).filter(|pod| pod.wants_network) {
+        if let Some(pod) = self.pod_view(namespace, name).filter(|pod| pod.wants_network) {
             let interfaces = self.interfaces(namespace, name);
             if interfaces.as_ref().is_none_or(|interfaces| interfaces.default) {
                 let mut addresses = listed(&pod.requests).peekable();

@@ -31,9 +31,9 @@ pub(super) struct ProbedPorts {
 fn probed_pod<'a>(world: &'a World, owner: &Owner) -> Option<&'a Pod> {
     let (Owner::Pod(namespace, name) | Owner::Attachment(namespace, name, _)) = owner else { return None };
     let is_primary = matches!(owner, Owner::Pod(..))
-        || (!world.stores.datapath.secondary && !world.interfaces(namespace, name)?.default);
+        || (!world.config.secondary && !world.interfaces(namespace, name)?.default);
     let pod = &*world.stored_pod(namespace, name)?.object;
-    (is_primary && pod.named_ports.iter().any(|port| port.probed)).then_some(pod)
+    (is_primary && pod.probed).then_some(pod)
 }
 
 fn in_custom_vpc(world: &World, subnet: &str) -> bool {

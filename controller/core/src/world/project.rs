@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crds::keys;
 
-use crate::model::view::{INSTANCE, NodeView, PodView};
+use crate::model::projected::{INSTANCE, NodeView, PodView};
 use crate::model::watched::{Meta, Node, Pod, StringMap};
 
 /// Annotations that only users write.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crds::{CustomInterface, keys};
 
 use super::{ByName, Views, World, bindings, vlans};
-use crate::model::view::{ProviderFold, ProviderNode, ProviderView};
+use crate::model::projected::{ProviderFold, ProviderNode, ProviderView};
 use crate::model::watched::{Meta, Pod, ProviderNetwork};
 
 /// The `app` label of the node daemon's pods.

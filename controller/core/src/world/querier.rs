@@ -7,7 +7,7 @@ use crds::names;
 use super::allocations::Owner;
 use super::{World, restore};
 use crate::ipam::{Error, Request};
-use crate::model::view::Allocation;
+use crate::model::projected::Allocation;
 use crate::model::watched::Subnet;
 
 /// The status says that the subnet has one.

@@ -8,7 +8,7 @@ use crds::{keys, names};
 use super::allocations::Owner;
 use super::{World, attachments, project, retain};
 use crate::ipam::mac;
-use crate::model::view::AllocationStatus;
+use crate::model::projected::AllocationStatus;
 use crate::model::watched::Ip;
 
 impl World {

@@ -11,7 +11,7 @@ use super::ip_requests::{Demand, RequestState};
 use super::standby::Unconfirmed;
 use super::{ReadKey, World, attachments, retain};
 use crate::ipam::{Family, Request, mac};
-use crate::model::view::Allocation;
+use crate::model::projected::Allocation;
 use crate::model::watched::{Ip, Meta};
 
 /// The fields of a `Logical_Switch_Port` row that a restore needs.

@@ -14,7 +14,7 @@ use super::workload_ports::{PortState, WorkloadPortIndex};
 use super::{ByName, Views, World};
 use crate::ipam::{Error, PoolRequest, Request, pool_request};
 use crate::model::compiled::Kind;
-use crate::model::view::{Allocation, INSTANCE, MACHINE, RetainedView};
+use crate::model::projected::{Allocation, INSTANCE, MACHINE, RetainedView};
 use crate::model::watched::{Ip, Meta, StringMap, Workload};
 
 /// Kind, namespace, name.
@@ -450,7 +450,7 @@ impl World {
     /// present.
     fn still_has(&self, port: &Arc<str>, record: &Record) -> bool {
         let (namespace, name) = (&record.workload.1, &record.pod);
-        if !self.pod(namespace, name).is_some_and(|pod| pod.wants_network) {
+        if !self.pod_view(namespace, name).is_some_and(|pod| pod.wants_network) {
             return true;
         }
         let interfaces = self.interfaces(namespace, name);

@@ -11,11 +11,11 @@ use super::{World, eips, project, vips, vpcs};
 use crate::ipam::{Choice, Error, Request};
 use crate::model::compiled::Kind;
 use crate::model::links::Link;
+use crate::model::projected::{PodView, nat_port};
 use crate::model::review::Finding;
 use crate::model::review::Severity::{OutOfOrder, Refusal, Warning};
 use crate::model::settings::PoolSettings;
 use crate::model::validate::accepted::STAYS_IN_EFFECT;
-use crate::model::view::{PodView, nat_port};
 use crate::model::watched::{Ip, IpPool, Meta, Object, Pod, Subnet};
 
 fn finding(error: &Error) -> Finding {
@@ -110,9 +110,9 @@ fn requests_of(world: &World, pod: &Pod) -> Vec<(Owner, Requested)> {
             names::pod_port(view.machine(&world.config).unwrap_or(&meta.name), &meta.namespace, provider);
         Request { port: port.into(), ..Request::default() }
     };
-    let named = view.networks || world.stores.datapath.secondary;
+    let named = view.networks || world.config.secondary;
     let interfaces = named.then(|| world.interfaces_of(meta).0).flatten();
-    if interfaces.as_ref().map_or(!world.stores.datapath.secondary, |interfaces| interfaces.default) {
+    if interfaces.as_ref().map_or(!world.config.secondary, |interfaces| interfaces.default) {
         let owner = Owner::Pod(meta.namespace.clone(), meta.name.clone());
         all.push((owner, world.pod_request(&view, meta, request(keys::DEFAULT_PROVIDER))));
     }

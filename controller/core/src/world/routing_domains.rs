@@ -12,7 +12,7 @@ use ipnet::IpNet;
 
 use super::World;
 use crate::model::owner::GeneratedFor;
-use crate::model::view::SubnetView;
+use crate::model::projected::SubnetView;
 use crate::stores::{Domain, Relation};
 
 /// A CIDR's first address and prefix length. It sorts right before the CIDRs inside it.

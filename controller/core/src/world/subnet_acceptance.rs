@@ -16,9 +16,9 @@ use super::subnet_conflicts::{Taken, claims, collision, overlay_of_default};
 use super::subnet_rivals::{Rivals, Seen};
 use super::subnets::{self, Invalid};
 use crate::model::io::Config;
+use crate::model::projected::{SubnetView, VpcView};
 use crate::model::validate::subnet::INVALID;
 use crate::model::validate::{self, Problem, accepted};
-use crate::model::view::{SubnetView, VpcView};
 use crate::model::watched::Subnet;
 use crate::stores::Relation;
 
@@ -332,7 +332,7 @@ pub(super) fn was_accepted(subnet: &Subnet) -> bool {
 }
 
 fn ovn(spec: &SubnetSpec) -> bool {
-    crate::model::view::is_ovn_provider(&spec.provider)
+    crate::model::projected::is_ovn_provider(&spec.provider)
 }
 
 /// Its condition says that it was found good.

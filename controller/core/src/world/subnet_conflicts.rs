@@ -41,7 +41,7 @@ pub(super) fn overlay_of_default(config: &Config, spec: &crds::SubnetSpec) -> bo
 /// All that [`Taken::take`] takes for this spec.
 pub(super) fn claims(config: &Config, name: &str, spec: &crds::SubnetSpec) -> Vec<Claim> {
     let mut claims = Vec::from_iter(egress_table(spec).map(|(place, table)| Claim::Table(place, table)));
-    if crate::model::view::is_ovn_provider(&spec.provider) {
+    if crate::model::projected::is_ovn_provider(&spec.provider) {
         let nets = net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default();
         segments(spec).for_each(|place| claims.extend(nets.iter().map(|net| Claim::net(&place, net))));
         claims.extend(ports(name, spec).map(Claim::Port));
@@ -178,7 +178,7 @@ impl Taken {
         if let Some(table) = egress_table(spec) {
             self.tables.entry(table).or_insert_with(|| name.clone());
         }
-        if !crate::model::view::is_ovn_provider(&spec.provider) {
+        if !crate::model::projected::is_ovn_provider(&spec.provider) {
             return;
         }
         let nets = net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::{keys, names};
 
 use super::World;
-use crate::model::view::is_ovn_provider;
+use crate::model::projected::is_ovn_provider;
 use crate::model::watched::{Ip, Subnet};
 
 /// The provider of an IP object, derived from its name.

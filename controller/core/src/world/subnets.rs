@@ -8,9 +8,9 @@ use crds::net::{self, IpRange};
 use crds::{SubnetSpec, keys};
 
 use crate::model::io::Config;
+use crate::model::projected::is_ovn_provider;
 use crate::model::validate::Problem;
 use crate::model::validate::subnet::INVALID;
-use crate::model::view::is_ovn_provider;
 
 /// Why a subnet cannot work: reason and message of its condition.
 pub(super) type Invalid = (Arc<str>, Arc<str>);

@@ -7,8 +7,8 @@ use crds::{IpSpec, SubnetSpec, keys};
 use rstest::rstest;
 
 use super::*;
-use crate::model::objects::{Custom, Meta, Object};
-use crate::model::view::{Allocation, AllocationStatus};
+use crate::model::objects::{Custom, Meta, Object, Pod};
+use crate::model::projected::{Allocation, AllocationStatus};
 use crate::tests::sim::config;
 
 fn spec(cidr: &str) -> SubnetSpec {
@@ -342,7 +342,8 @@ fn pools_beside_one_that_lacks_addresses_are_verified() {
         assert_eq!((world.pools.lacking.contains("s"), filled), (true, started));
         assert_eq!(differences(&world), Vec::<String>::new(), "started {started}");
         let right = world.pools.views["b"].clone();
-        let wrong = crate::model::view::IpPoolView { namespaces: vec!["web".into()], ..(*right).clone() };
+        let wrong =
+            crate::model::projected::IpPoolView { namespaces: vec!["web".into()], ..(*right).clone() };
         world.pools.views.set(&"b".into(), Some(Arc::new(wrong)));
         let found = differences(&world);
         assert!(found.len() == 1 && found[0].contains("IPPool \"b\""), "started {started}: {found:?}");

@@ -8,7 +8,7 @@ use crds::{names, net};
 use super::allocations::Owner;
 use super::{World, restore};
 use crate::ipam::{Error, Request};
-use crate::model::view::{Allocation, SubnetView};
+use crate::model::projected::{Allocation, SubnetView};
 
 impl World {
     /// Requests or releases the address after a change of the subnet.

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use super::allocations::Owner;
 use super::{Stored, World};
 use crate::model::compiled::Kind;
+use crate::model::projected::UnitKey;
 use crate::model::verify::Differences;
-use crate::model::view::UnitKey;
 use crate::model::watched::Object;
 
 impl World {
     /// Every unit that exists because an object (or the flags) says so.
-    pub fn units(&self) -> BTreeSet<UnitKey> {
+    pub(crate) fn unit_keys(&self) -> BTreeSet<UnitKey> {
         let config = &self.config;
         let mut units: BTreeSet<UnitKey> = [
             UnitKey::Globals,
@@ -55,10 +55,9 @@ impl World {
 
     /// Compares with a world rebuilt from the same objects.
     pub fn verify(&self, unix_s: i64, found: &mut Differences) {
-        let mut fresh = World::new(self.config.clone());
+        let mut fresh = World::with_config(self.config.clone());
         // Probe results are in no object.
         fresh.silent = self.silent.clone();
-        fresh.stores.datapath = self.stores.datapath;
         fresh.stores.rule_vpcs = self.stores.rule_vpcs.clone();
         for (kind, objects) in self.lists() {
             fresh.replace_all(unix_s, kind, objects);
@@ -124,12 +123,12 @@ impl World {
             let chooses = self.pools.objects.get(name).is_some_and(|pool| pool.spec.pre_allocate);
             chooses && self.pools.views.get(name).is_some_and(|view| view.invalid.is_some())
         };
-        let settled = |world: &World| -> BTreeMap<Arc<str>, Arc<crate::model::view::IpPoolView>> {
+        let settled = |world: &World| -> BTreeMap<Arc<str>, Arc<crate::model::projected::IpPoolView>> {
             let views = world.pools.views.iter().filter(|(name, _)| !lacks(name));
             views.map(|(name, view)| (name.clone(), view.clone())).collect()
         };
         found.maps("IPPool", &settled(self), &settled(&fresh));
-        let vms = |world: &World| -> BTreeMap<String, Arc<crate::model::view::VmView>> {
+        let vms = |world: &World| -> BTreeMap<String, Arc<crate::model::projected::VmView>> {
             let views = world.vms.views.iter();
             views.map(|((namespace, name), view)| (format!("{namespace}/{name}"), view.clone())).collect()
         };
@@ -141,7 +140,7 @@ impl World {
         if self.usage_settled() {
             for (subnet, kept) in &*self.usage {
                 // Holders are only listed for a terminating subnet.
-                let kept = crate::model::view::Usage { holders: Vec::new(), ..(**kept).clone() };
+                let kept = crate::model::projected::Usage { holders: Vec::new(), ..(**kept).clone() };
                 found.same(|| format!("usage of {subnet}"), &kept, &self.ipam.usage(subnet));
             }
         }

@@ -14,7 +14,7 @@ use super::ip_requests::Requested;
 use super::{ByName, Views, World};
 use crate::ipam::{Error, Family, Request, mac};
 use crate::model::owner::GeneratedFor;
-use crate::model::view::{Allocation, VipView};
+use crate::model::projected::{Allocation, VipView};
 use crate::model::watched::{StringMap, Vip};
 
 /// All Vips.

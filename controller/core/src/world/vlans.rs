@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{ByName, Views, World};
-use crate::model::view::VlanView;
+use crate::model::projected::VlanView;
 use crate::model::watched::Vlan;
 
 /// All Vlans.

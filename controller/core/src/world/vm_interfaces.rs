@@ -10,13 +10,13 @@ use crds::{keys, names};
 use super::World;
 use super::attachments::{Selection, published};
 use crate::ipam::mac;
-use crate::model::view::MACHINE;
-use crate::model::watched::{GUEST_MAC, Ip, Meta};
+use crate::model::projected::MACHINE;
+use crate::model::watched::{Ip, Meta};
 
 impl World {
     /// The `macAddress` of the guest's NIC on the default network of a VM's pod.
     pub(super) fn guest_mac(&self, pod: &Meta) -> Option<&Arc<str>> {
-        self.vms.instance_of(pod)?.template.get(GUEST_MAC)
+        self.vms.instance_of(pod)?.guest_mac.as_ref()
     }
 
     /// Whether the provider of `own` is `plain` with the interface's name. `same` are the pod's interfaces on

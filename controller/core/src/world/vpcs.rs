@@ -5,8 +5,8 @@ use std::sync::Arc;
 use crds::VpcSpec;
 
 use crate::model::io::Config;
+use crate::model::projected::VpcView;
 use crate::model::validate::{self, accepted};
-use crate::model::view::VpcView;
 use crate::model::watched::Vpc;
 
 pub(super) fn project(config: &Config, vpc: &Vpc, before: Option<&VpcView>) -> VpcView {

@@ -9,8 +9,8 @@ use tokio::time::Instant;
 
 use controller_core::model::facts::{Kind, ObjectRef};
 use controller_core::model::io::Input;
-use controller_core::model::objects::{Ip, Node, Object, Subnet};
-use controller_core::model::validate::subnet_in_effect as in_effect;
+use controller_core::model::objects::{Ip, Subnet};
+use controller_core::model::update::{Decoded, Update};
 use controller_core::pipeline::Counters;
 
 /// The parts of a Node that chassis tagging and gateway probes need.
@@ -161,83 +161,26 @@ impl Shared {
         self.nodes.subscribe()
     }
 
-    /// Updates the node cache, notifying subscribers only of changes.
-    fn observe_nodes(&self, input: &Input) {
-        let of = |node: &Node| NodeChassis {
-            uid: node.meta.uid.clone(),
-            chassis: node.meta.annotations.get(crds::keys::CHASSIS).filter(|c| !c.is_empty()).cloned(),
-            join: node.meta.annotations.get(crds::keys::IP_ADDRESS).cloned().unwrap_or_default(),
+    /// Updates the caches of nodes, notifying subscribers only of changes.
+    fn observe_nodes(&self, update: &Update) {
+        let chassis = |node: &Decoded| {
+            let meta = node.meta();
+            Some(NodeChassis {
+                uid: meta.uid.clone(),
+                chassis: meta.annotations.get(crds::keys::CHASSIS).filter(|name| !name.is_empty()).cloned(),
+                join: meta.annotations.get(crds::keys::IP_ADDRESS).cloned().unwrap_or_default(),
+            })
         };
-        let change = |change: &dyn Fn(&mut Nodes)| {
-            self.nodes.send_if_modified(|nodes| {
-                let Some(old) = nodes else { return false };
-                let mut new = (**old).clone();
-                change(&mut new);
-                let differs = new != **old;
-                if differs {
-                    *nodes = Some(Arc::new(new));
-                }
-                differs
-            });
+        let tunnel_ips = |node: &Decoded| {
+            node.is_ready_node().then(|| node.meta().annotations.get(crds::keys::TUNNEL_IPS).cloned())
         };
-        match input {
-            Input::Applied(Object::Node(node)) => {
-                let known = self.nodes.borrow().as_ref().and_then(|all| all.get(&node.meta.name).cloned());
-                if known != Some(of(node)) {
-                    change(&|all| drop(all.insert(node.meta.name.clone(), of(node))));
-                }
+        self.tunnels.send_if_modified(|tunnels| follow(tunnels, update, tunnel_ips));
+        self.nodes.send_if_modified(|nodes| {
+            if matches!(update, Update::Listed(..)) {
+                *nodes = Some(Arc::default());
             }
-            Input::Deleted(object) if object.kind == Kind::Node => {
-                change(&|all| drop(all.remove(&object.name)));
-            }
-            Input::Listed(Kind::Node, objects) => {
-                let all = objects.iter().filter_map(|object| match object {
-                    Object::Node(node) => Some((node.meta.name.clone(), of(node))),
-                    _ => None,
-                });
-                self.nodes.send_replace(Some(Arc::new(all.collect())));
-            }
-            _ => {}
-        }
-    }
-
-    fn observe_tunnels(&self, input: &Input) {
-        let note = |all: &mut Tunnels, object: &Object| match object {
-            Object::Node(node) if node.ready => {
-                let ips = node.meta.annotations.get(crds::keys::TUNNEL_IPS).cloned();
-                all.insert(node.meta.name.clone(), ips.clone()) != Some(ips)
-            }
-            _ => all.remove(&object.meta().name).is_some(),
-        };
-        self.tunnels.send_if_modified(|all| match input {
-            Input::Applied(object @ Object::Node(_)) => note(all, object),
-            Input::Deleted(object) if object.kind == Kind::Node => all.remove(&object.name).is_some(),
-            Input::Listed(Kind::Node, objects) => {
-                all.clear();
-                for object in objects {
-                    note(all, object);
-                }
-                true
-            }
-            _ => false,
+            nodes.as_mut().is_some_and(|nodes| follow(Arc::make_mut(nodes), update, chassis))
         });
-    }
-
-    /// Updates the cache of IP objects.
-    fn observe_ips(&self, input: &Input) {
-        let ips = || self.ips.lock().unwrap_or_else(PoisonError::into_inner);
-        match input {
-            Input::Applied(Object::Ip(ip)) => drop(ips().insert(ip.meta.name.clone(), ip.clone())),
-            Input::Deleted(object) if object.kind == Kind::Ip => drop(ips().remove(&object.name)),
-            Input::Listed(Kind::Ip, objects) => {
-                let all = objects.iter().filter_map(|object| match object {
-                    Object::Ip(ip) => Some((ip.meta.name.clone(), ip.clone())),
-                    _ => None,
-                });
-                *ips() = all.collect();
-            }
-            _ => {}
-        }
     }
 
     /// The nodes of the gateway pods that have a standby.
@@ -246,51 +189,67 @@ impl Shared {
         gateways.values().flatten().map(|node| node.as_str().into()).collect()
     }
 
-    fn observe_gateways(&self, input: &Input) {
+    fn observe_gateways(&self, update: &Update) {
         let mut gateways = self.replica_nodes.lock().unwrap_or_else(PoisonError::into_inner);
-        let objects = match input {
-            Input::Applied(object) => std::slice::from_ref(object),
-            Input::Deleted(object) => return drop(gateways.remove(object)),
-            Input::Listed(kind, objects) => {
+        let objects = match update {
+            Update::Applied(object) => std::slice::from_ref(object),
+            Update::Input(Input::Deleted(object)) => return drop(gateways.remove(object)),
+            Update::Listed(kind, objects) => {
                 gateways.retain(|object, _| object.kind != *kind);
                 objects
             }
             _ => return,
         };
         for object in objects {
-            let nodes = match object {
-                Object::VpcNatGateway(gateway) => &gateway.status.workload.nodes,
-                Object::VpcEgressGateway(gateway) => &gateway.status.workload.nodes,
-                _ => continue,
-            };
-            gateways.insert(object.reference(), if nodes.len() > 1 { nodes.clone() } else { Vec::new() });
+            let nodes = object.gateway_nodes().filter(|nodes| nodes.len() > 1);
+            gateways.insert(object.reference(), nodes.unwrap_or_default().to_vec());
         }
     }
 
     /// Updates the caches of subnets, IPs, nodes and gateways.
-    pub fn observe(&self, input: &Input) {
-        self.observe_tunnels(input);
-        self.observe_nodes(input);
-        self.observe_ips(input);
-        self.observe_gateways(input);
-        let mut subnets = self.subnets.lock().unwrap_or_else(PoisonError::into_inner);
-        match input {
-            Input::Applied(Object::Subnet(subnet)) => {
-                subnets.insert(subnet.meta.name.clone(), in_effect(subnet));
+    pub(crate) fn observe_update(&self, update: &Update) {
+        let kind = match update {
+            Update::Applied(object) => object.reference().kind,
+            Update::Input(Input::Deleted(object)) => object.kind,
+            Update::Listed(kind, _) => *kind,
+            _ => return,
+        };
+        match kind {
+            Kind::Node => self.observe_nodes(update),
+            Kind::VpcNatGateway | Kind::VpcEgressGateway => self.observe_gateways(update),
+            Kind::Ip => {
+                let mut ips = self.ips.lock().unwrap_or_else(PoisonError::into_inner);
+                follow(&mut ips, update, |ip| ip.as_ip().cloned());
             }
-            Input::Deleted(object) if object.kind == Kind::Subnet => {
-                subnets.remove(&object.name);
-            }
-            Input::Listed(Kind::Subnet, objects) => {
-                *subnets = objects
-                    .iter()
-                    .filter_map(|object| match object {
-                        Object::Subnet(subnet) => Some((subnet.meta.name.clone(), in_effect(subnet))),
-                        _ => None,
-                    })
-                    .collect();
+            Kind::Subnet => {
+                let mut subnets = self.subnets.lock().unwrap_or_else(PoisonError::into_inner);
+                follow(&mut subnets, update, Decoded::accepted_subnet);
             }
             _ => {}
         }
+    }
+}
+
+/// Applies an update to a cache of one cluster-scoped kind, and returns whether it may have changed.
+/// Objects without a `value` are left out.
+fn follow<V: Clone + PartialEq>(
+    cache: &mut BTreeMap<Arc<str>, V>,
+    update: &Update,
+    value: impl Fn(&Decoded) -> Option<V>,
+) -> bool {
+    match update {
+        Update::Applied(object) => match value(object) {
+            Some(new) => cache.insert(object.meta().name.clone(), new.clone()) != Some(new),
+            None => cache.remove(&object.meta().name).is_some(),
+        },
+        Update::Input(Input::Deleted(object)) => cache.remove(&object.name).is_some(),
+        Update::Listed(_, objects) => {
+            *cache = objects
+                .iter()
+                .filter_map(|object| Some((object.meta().name.clone(), value(object)?)))
+                .collect();
+            true
+        }
+        _ => false,
     }
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use ovsdb::Row;
 
-use crate::compat::Mirror;
 use crate::compat::facts::Table;
+use crate::compat::mirror::Mirror;
 use crate::model::io::Config;
 use crate::reconcile::commit::claims as own;
 pub use crate::reconcile::commit::claims::Governor;

@@ -40,7 +40,7 @@ impl Commit {
 
     /// The error that keeps a unit's rows from being written.
     pub fn error(&self, unit: &UnitKey) -> Option<&str> {
-        self.own.error(unit)
+        self.own.error(&unit.own())
     }
 
     /// Numbers since the start.
@@ -157,7 +157,7 @@ impl Commit {
 
     /// Units changed their facts.
     pub fn touch(&mut self, desired: &Desired, unit: &UnitKey, touched: &Touched) {
-        self.own_mut().touch(&desired.own, unit, &touched.own());
+        self.own_mut().touch(&desired.own, &unit.own(), &touched.own());
     }
 
     /// Compares the rows covered by a keep that was added or removed.
@@ -167,12 +167,12 @@ impl Commit {
 
     /// Whether all of a unit's rows are in the replica, with no change pending.
     pub fn committed(&self, unit: &UnitKey, facts: &Facts) -> bool {
-        self.own.committed(unit, &facts.own())
+        self.own.committed(&unit.own(), &facts.own())
     }
 
     /// Units whose state may have changed since the last call.
     pub fn take_notified(&mut self) -> BTreeSet<UnitKey> {
-        self.own_mut().take_notified()
+        released(&self.own_mut().take_notified())
     }
 
     /// Returns the transactions to send, and whether the fence rejected a write since the last call. Only the

@@ -16,10 +16,11 @@ use crate::compile::lookup::gateways::{
     id, internal_subnet, is_tunnelled, policy_sources, port_group, selected, untranslated, vpc,
 };
 use crate::compile::report::{self, Outcome, conflict, invalid};
-use crate::compile::{View, rows};
+use crate::compile::rows;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef, Table};
 use crate::model::links::Link;
-use crate::model::view::Allocation;
+use crate::model::projected::Allocation;
 use crate::model::watched::VpcEgressGateway;
 
 /// Policy priorities. Selected pods go before CIDRs, and one more is for a replica on the pod's node.

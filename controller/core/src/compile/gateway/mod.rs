@@ -18,10 +18,10 @@ use ovsdb::Value;
 use super::report::{self, Outcome, pending};
 use super::steering::{self, cidrs};
 use super::{generated, rows};
-use crate::compile::View;
 use crate::compile::lookup::pods;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, RowKey, Table};
-use crate::model::view::Allocation;
+use crate::model::projected::Allocation;
 use crate::model::watched::{Meta, Pod, VpcNatGateway};
 
 /// The external ids of the rows of an egress gateway and of a NAT gateway.

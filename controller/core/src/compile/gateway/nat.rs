@@ -14,7 +14,8 @@ use crate::compile::acl::{self, FAMILIES};
 use crate::compile::generated::{self, Generated};
 use crate::compile::lookup::gateways::{external_subnet, source_set, sources};
 use crate::compile::report::{self, Outcome, invalid, problem, text};
-use crate::compile::{View, rows};
+use crate::compile::rows;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 use crate::model::watched::{ConfigMap, NAT_SETTINGS, NAT_SWITCH, VpcNatGateway};
 

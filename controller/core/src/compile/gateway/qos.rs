@@ -7,10 +7,11 @@ use crds::gateway::{Direction, EXTERNAL_INTERFACE, INTERNAL_INTERFACE, Limit};
 use serde_json::json;
 
 use crate::compile::report::{self, Outcome, conflict, found, invalid, problem};
-use crate::compile::{View, rows};
+use crate::compile::rows;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind};
 use crate::model::links::Link;
-use crate::model::view::Allocation;
+use crate::model::projected::Allocation;
 use crate::model::watched::{IptablesEip, Meta, Object, QosPolicy, VpcNatGateway};
 
 /// Label of an IptablesEIP or a VpcNatGateway: its QoSPolicy.

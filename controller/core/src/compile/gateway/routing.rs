@@ -14,12 +14,13 @@ use super::cidrs;
 use super::workload::Workload;
 use crate::compile::lookup::gateways;
 use crate::compile::report::{self, Outcome, conflict, found, invalid, problem};
-use crate::compile::{View, bgp_conf, nat, querier, rows, steering};
+use crate::compile::view::View;
+use crate::compile::{bgp_conf, nat, querier, rows, steering};
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::links::{self, Link};
+use crate::model::projected::{AllocationStatus, nat_port};
 use crate::model::settings::{Setting, access, route_filters};
 use crate::model::validate::summary;
-use crate::model::view::{AllocationStatus, nat_port};
 use crate::model::watched::{
     BgpConf, EvpnConf, IptablesEip, Meta, OvnEip, Vip, VpcEgressGateway, VpcNatGateway,
 };

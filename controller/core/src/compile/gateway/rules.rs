@@ -13,11 +13,12 @@ use serde_json::{Value, json};
 use super::qos;
 use crate::compile::lookup::gateways;
 use crate::compile::report::{self, Outcome, conflict, found, invalid, pending, problem, text};
-use crate::compile::{View, rows};
+use crate::compile::rows;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind};
 use crate::model::kinds::Typed;
 use crate::model::links::{self, Link};
-use crate::model::view::{Allocation, AllocationStatus, nat_port};
+use crate::model::projected::{Allocation, AllocationStatus, nat_port};
 use crate::model::watched::{
     IptablesDnatRule, IptablesEip, IptablesFipRule, IptablesSnatRule, Meta, Payload, Protocol, VpcNatGateway,
 };

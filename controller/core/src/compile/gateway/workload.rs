@@ -13,7 +13,8 @@ use serde_json::{Value, json};
 
 use crate::compile::generated::{self, Generated};
 use crate::compile::report::{self, Outcome, found, invalid};
-use crate::compile::{View, rows};
+use crate::compile::rows;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 use crate::model::watched::{AGENT, ConfigMap, Meta, Nad, NadKind};
 
@@ -72,7 +73,7 @@ impl<'a> Workload<'a> {
             return invalid(format!("Subnet {internal} is not an OVN subnet of Vpc {vpc}"));
         }
         let (mut networks, provider, kind) = attachment(view, external, &outside.spec.provider)?;
-        let (secondary, mut own) = (view.stores().datapath().secondary, keys::DEFAULT_PROVIDER.to_owned());
+        let (secondary, mut own) = (view.config().secondary, keys::DEFAULT_PROVIDER.to_owned());
         if secondary {
             let network = generated::network_of(view, internal)?;
             networks = format!("{network}@{ATTACHED_INTERFACE},{networks}@{EXTERNAL_INTERFACE}");

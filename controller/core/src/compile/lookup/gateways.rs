@@ -7,7 +7,8 @@ use sha2::{Digest, Sha256};
 
 use crate::compile::report::{self, Outcome, invalid};
 use crate::compile::steering::{self, cidrs};
-use crate::compile::{View, acl, rows};
+use crate::compile::view::View;
+use crate::compile::{acl, rows};
 use crate::model::links::Link;
 use crate::model::watched::{DEFAULT_EXTERNAL_SUBNET, Meta, VpcEgressGateway, VpcNatGateway};
 

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use crds::{LbRulePort, keys};
 
 use super::pods;
-use crate::compile::View;
 use crate::compile::report::{self, Outcome, found, invalid};
+use crate::compile::view::View;
 use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::links;
-use crate::model::view::Allocation;
+use crate::model::projected::Allocation;
 use crate::model::watched::{Meta, Protocol, RouterLbRule, SwitchLbRule};
 
 /// What both kinds have in common.

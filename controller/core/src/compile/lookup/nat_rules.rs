@@ -7,9 +7,10 @@ use ipnet::IpNet;
 
 use super::routers;
 use crate::compile::report::{self, Outcome, found, invalid, pending};
+use crate::compile::rows;
 use crate::compile::steering;
-use crate::compile::{View, rows};
-use crate::model::view::{Allocation, AllocationStatus};
+use crate::compile::view::View;
+use crate::model::projected::{Allocation, AllocationStatus};
 use crate::model::watched::Object;
 
 /// The inside of a rule.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use crds::{keys, names};
 
-use crate::compile::View;
-use crate::model::view::{Allocation, AllocationStatus};
+use crate::compile::view::View;
+use crate::model::projected::{Allocation, AllocationStatus};
 
 /// The allocations of a pod's interfaces, the default one first.
 pub(in crate::compile) fn allocations(view: &dyn View, namespace: &str, name: &str) -> Vec<Arc<Allocation>> {

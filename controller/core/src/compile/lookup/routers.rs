@@ -2,7 +2,8 @@
 
 use crds::names;
 
-use crate::compile::{View, balancer};
+use crate::compile::balancer;
+use crate::compile::view::View;
 use crate::model::compiled::RowKey;
 
 pub(in crate::compile) fn has_port(view: &dyn View, vpc: &str, subnet: &str) -> bool {

@@ -8,10 +8,11 @@ use ipnet::IpNet;
 use serde_json::json;
 
 use crate::compile::report::{self, Outcome, invalid, text};
-use crate::compile::{View, gateway_nodes, rows};
+use crate::compile::view::View;
+use crate::compile::{gateway_nodes, rows};
 use crate::model::compiled::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
 use crate::model::links::Link;
-use crate::model::view::Selecting;
+use crate::model::projected::Selecting;
 use crate::model::watched::{ConfigMap, EXTERNAL_SETTINGS, Meta, Node, Object};
 
 fn settings(view: &dyn View) -> Option<&ConfigMap> {

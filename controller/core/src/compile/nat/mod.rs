@@ -16,12 +16,12 @@ use super::report::{self, Outcome, conflict, found, invalid, pending};
 use super::rows::{self, RULE_OWNER};
 use super::vpc::external;
 use super::{acl, routes, steering};
-use crate::compile::View;
 use crate::compile::lookup::routers::{has_port, inner_switches};
 use crate::compile::lookup::{gateways, lb_rules, nat_rules};
+use crate::compile::view::View;
 use crate::model::compiled::{Column, EntryFact, Facts, Kind, MemberFact, RowKey, Table};
 use crate::model::links::{Link, OVN_EIP_USERS};
-use crate::model::view::{Allocation, EipType, SharedUnit};
+use crate::model::projected::{Allocation, EipType, SharedUnit};
 use crate::model::watched::{Meta, Object, Protocol};
 
 /// The addresses of an OvnEip that the VPC's router can use.

@@ -8,10 +8,11 @@ use crds::{keys, net};
 use super::external_config;
 use crate::compile::lookup::{pods, routers};
 use crate::compile::report::{self, Outcome, conflict, invalid};
-use crate::compile::{View, restricted, rows, steering};
+use crate::compile::view::View;
+use crate::compile::{restricted, rows, steering};
 use crate::model::compiled::{Facts, ObjectRef};
 use crate::model::links::Link;
-use crate::model::view::{Allocation, EipType, PodView, SharedUnit};
+use crate::model::projected::{Allocation, EipType, PodView, SharedUnit};
 use crate::model::watched::{Node, OvnEip, Pod};
 
 /// Adds the NAT rows of a pod's default interface, and the policies that lead to them. A pod whose annotation

@@ -12,11 +12,12 @@ use crate::compile::lookup::lb_rules;
 use crate::compile::lookup::nat_rules::{Target, target};
 use crate::compile::report::{self, Outcome, conflict, invalid, text};
 use crate::compile::rule_balancer::{Probes, RuleBalancer};
-use crate::compile::{View, rows, steering};
+use crate::compile::view::View;
+use crate::compile::{rows, steering};
 use crate::model::compiled::Facts;
 use crate::model::kinds::Typed;
 use crate::model::links::{self, Link};
-use crate::model::view::Allocation;
+use crate::model::projected::Allocation;
 use crate::model::watched::{
     Object, OvnDnatRule, OvnFip, OvnSnatRule, Parsed, Payload, Protocol, ServiceSpec,
 };

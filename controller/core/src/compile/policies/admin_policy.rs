@@ -9,16 +9,16 @@ use std::sync::Arc;
 use crds::names;
 use ovsdb::Value;
 
-use crate::compile::View;
 use crate::compile::acl::{self, Direction, Rule};
 use crate::compile::rows::{self, DEFAULT_TIER};
+use crate::compile::view::View;
 use crate::compile::{audit, domain_names, peer_sets, policy, report, security_group};
 use crate::model::compiled::{Facts, ObjectRef, RowKey, Table};
 use crate::model::cost;
 use crate::model::labels::Labels;
+use crate::model::projected::{AllocationStatus, SharedUnit};
 use crate::model::strings::digest;
 use crate::model::validate::summary;
-use crate::model::view::{AllocationStatus, SharedUnit};
 use crate::model::watched::{
     Action, AdminPolicy, AdminRule, AdminSpec, Node, Object, Peer, RANKS, SecurityGroup,
 };

@@ -9,7 +9,8 @@ use crds::{SubnetSpec, keys};
 
 use crate::compile::acl::Direction;
 use crate::compile::admin_policy::LAST;
-use crate::compile::{View, rows};
+use crate::compile::rows;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, ObjectRef, RowKey, Table};
 use crate::model::watched::PolicySpec;
 
@@ -33,7 +34,7 @@ pub(in crate::compile) fn applies(
 }
 
 pub(in crate::compile) fn announce(view: &dyn View, policy: &ObjectRef, uid: &Arc<str>, facts: &mut Facts) {
-    let report = match view.stores().datapath().flows {
+    let report = match view.config().flows {
         true => "`weir flows --verdict audited` shows what it would deny",
         false => "to see what it would deny, set the chart value flows.enabled",
     };
@@ -52,7 +53,7 @@ pub(in crate::compile) fn record_defaults(view: &dyn View, name: &str, spec: &Su
     let config = view.config();
     let stateless = !spec.acls.is_empty() && spec.acls.iter().all(|acl| acl.action != "allow-related");
     let untracked = config.enable_lb && spec.enable_lb == Some(false);
-    if view.stores().datapath().flows && *name != *config.node_switch && !stateless && !untracked {
+    if view.config().flows && *name != *config.node_switch && !stateless && !untracked {
         for direction in [Direction::Ingress, Direction::Egress] {
             direction.acl(&RowKey::new(Table::LogicalSwitch, name), LAST, "ip", "allow-related").add(facts);
         }

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use crds::keys;
 use serde_json::{Value, json};
 
-use crate::compile::View;
 use crate::compile::acl::{self, Direction, FAMILIES};
 use crate::compile::rows::{self, DEFAULT_TIER};
+use crate::compile::view::View;
 use crate::model::compiled::{Column, Facts, Fields, Gate, Kind, KubeFact, ObjectRef, RowKey, SELECTOR_SET};
 use crate::model::links::{self, Link};
 use crate::model::resource::Resource;

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::Kind;
 use crate::model::selector::PodSelector;
 use crate::model::strings::digest;

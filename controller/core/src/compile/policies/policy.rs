@@ -9,16 +9,16 @@ use crds::net::{self, Family};
 use crds::{keys, names};
 use ovsdb::Value;
 
-use crate::compile::View;
 use crate::compile::acl::{self, ALL_PORTS, Addresses, Direction, Rule};
 use crate::compile::rows::{self, DEFAULT_TIER};
+use crate::compile::view::View;
 use crate::compile::{audit, domain_names, meters, peer_sets, policy_gaps};
 use crate::model::block_list::{BlockList, SET_SIZE};
 use crate::model::compiled::{EntryFact, Facts, Kind, ObjectRef, RowKey, Table};
 use crate::model::isolation::{OVER_BUDGET, RESTRICTED};
+use crate::model::projected::SharedUnit;
 use crate::model::selector::{PodSelector, sets_in, without_domains};
 use crate::model::validate::summary;
-use crate::model::view::SharedUnit;
 use crate::model::watched::{Parsed, Peer, PolicyRule, PolicySpec, Ports};
 use crate::stores::Verdict;
 

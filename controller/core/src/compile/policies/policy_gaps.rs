@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use crds::keys;
 
-use crate::compile::{View, balancer, rows};
+use crate::compile::view::View;
+use crate::compile::{balancer, rows};
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::links::WITHOUT_LOAD_BALANCERS;
-use crate::model::view::SubnetView;
+use crate::model::projected::SubnetView;
 use crate::model::watched::{Parsed, PolicySpec};
 
 const REASON: &str = "PolicyDegraded";

@@ -9,10 +9,11 @@ use crds::{keys, net};
 
 use super::{Backend, Home, Service};
 use crate::compile::lookup::pods;
-use crate::compile::{View, restricted, rows};
+use crate::compile::view::View;
+use crate::compile::{restricted, rows};
 use crate::model::compiled::{Fields, Gate};
 use crate::model::isolation::RESTRICTED;
-use crate::model::view::SubnetView;
+use crate::model::projected::SubnetView;
 use crate::model::watched::Endpoint;
 use crate::stores::Refusal;
 
@@ -49,7 +50,7 @@ impl<'a> Service<'a> {
             let vpc = if by_vpc.contains_key(fallback) { fallback } else { vpc };
             let fields = Fields::Annotations([(keys::VPC.into(), Some(vpc.clone()))].into());
             rows::kube(&mut self.facts, &self.object, &spec.uid, Gate::Committed, fields);
-        } else if view.stores().datapath().secondary {
+        } else if view.config().secondary {
             // Any other Service belongs to the primary network.
             let own = annotated.filter(|vpc| **vpc != view.config().cluster_router);
             by_vpc.extend(own.map(|vpc| (vpc.clone(), Vec::new())));
@@ -73,8 +74,7 @@ impl<'a> Service<'a> {
             (backends.is_empty(), self.spec.vpc.as_ref() != Some(*vpc), unbound)
         });
         // Beside another plugin, the nodes' proxies serve the Services of the primary network.
-        let primary =
-            self.view.stores().datapath().secondary.then(|| (&self.view.config().cluster_router, &[][..]));
+        let primary = self.view.config().secondary.then(|| (&self.view.config().cluster_router, &[][..]));
         best.map(|(vpc, backends)| (vpc, &backends[..])).or(primary)
     }
 
@@ -128,7 +128,7 @@ impl<'a> Service<'a> {
     /// primary network, so a pod's attachment stands in: the one in the Service's VPC, or else the first.
     fn locate(&self, endpoint: &Endpoint, vpc: Option<Arc<str>>) -> Option<(IpAddr, Option<Arc<str>>)> {
         let spec = self.spec;
-        if vpc.is_some() || !self.view.stores().datapath().secondary {
+        if vpc.is_some() || !self.view.config().secondary {
             return Some((endpoint.ip, vpc));
         }
         let Some(pod) = &endpoint.pod else {

@@ -17,7 +17,7 @@ use crate::compile::report::{self, Outcome, invalid, problem, text};
 use crate::compile::{quota, rows};
 use crate::model::compiled::{Fields, Gate, Kind, KubeFact, ObjectRef};
 use crate::model::owner::GeneratedFor;
-use crate::model::view::{Allocation, AllocationStatus};
+use crate::model::projected::{Allocation, AllocationStatus};
 use crate::model::watched::{Ingress, LoadBalancer, Meta, Object, Vip};
 
 const NOT_ALLOCATED: &str = "LoadBalancerNotAllocated";
@@ -105,7 +105,7 @@ impl<'a> Service<'a> {
 
     /// Whether the Service uses Kube-OVN's annotation.
     fn provider<'b>(&self, asked: &'b LoadBalancer) -> Option<&'b (Arc<str>, Option<Arc<str>>)> {
-        asked.provider.as_ref().filter(|_| self.view.stores().datapath().provider_pools)
+        asked.provider.as_ref().filter(|_| self.view.config().provider_pools)
     }
 
     /// The pools that the Service asks for, or that it may get without asking.

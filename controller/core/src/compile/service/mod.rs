@@ -14,12 +14,12 @@ use std::sync::Arc;
 use crds::{hints, net};
 
 use super::{balancer, rows};
-use crate::compile::View;
 use crate::compile::lookup::lb_rules;
+use crate::compile::view::View;
 use crate::model::compiled::{EntryFact, Facts, Keep, Kind, ObjectRef, RowKey, Table};
 use crate::model::isolation::RESTRICTED;
+use crate::model::projected::{Balancer, SharedUnit};
 use crate::model::strings::digest;
-use crate::model::view::{Balancer, SharedUnit};
 use crate::model::watched::{Endpoint, NamedPort, Node, Parsed, ServiceSpec};
 use budget::Served;
 
@@ -236,7 +236,7 @@ impl Service<'_> {
                 _ => self.per_node(vpc, ip, served, reach, &backends),
             };
             self.set(balancer.row(self.view.config()), &vip, &targets);
-            let maybe_userspace = self.view.stores().datapath().userspace != Some(false);
+            let maybe_userspace = self.view.config().userspace != Some(false);
             if balancer.affinity.is_some()
                 && balancer.template.is_none()
                 && maybe_userspace

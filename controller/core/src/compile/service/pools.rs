@@ -6,12 +6,12 @@ use std::sync::Arc;
 use crds::keys;
 use crds::net::{self, Family, IpRange};
 
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::compile::vpc::external;
 use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::links;
+use crate::model::projected::SubnetView;
 use crate::model::settings::{Modes, PoolSettings};
-use crate::model::view::SubnetView;
 use crate::model::watched::{Meta, Object};
 
 #[derive(Clone)]

@@ -14,7 +14,7 @@ use crate::compile::rule_balancer::{Probes, RuleBalancer};
 use crate::compile::{acl, nat, rows};
 use crate::model::compiled::{RowKey, Table};
 use crate::model::cost::ADDRESSES_PER_ACL;
-use crate::model::view::Allocation;
+use crate::model::projected::Allocation;
 use crate::model::watched::Protocol;
 
 /// Each range can leave as many CIDRs to drop as its prefix has bits.

@@ -18,11 +18,11 @@ use super::super::acl::{self, Direction};
 use super::super::admin_policy::LAST;
 use super::super::meters;
 use super::super::rows::{self, RowBuilder, VLAN_GROUP};
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Keep, RowKey, Table};
+use crate::model::projected::SubnetView;
 use crate::model::strings::digest;
 use crate::model::validate;
-use crate::model::view::SubnetView;
 
 /// Traffic within a subnet whose spec has ACLs.
 const WITHIN: i64 = 1900;

@@ -2,8 +2,8 @@
 
 use crds::SubnetSpec;
 
+use crate::model::projected::{SubnetView, Usage};
 use crate::model::validate::{self, fields};
-use crate::model::view::{SubnetView, Usage};
 
 /// Values that are legal but can never match anything.
 pub(super) fn warnings(spec: &SubnetSpec) -> Option<String> {

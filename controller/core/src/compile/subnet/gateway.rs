@@ -8,10 +8,10 @@ use crds::{names, net};
 use ovsdb::Value;
 
 use super::super::{rows, steering};
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Column, Facts, Gone, Keep, RowKey, Table};
+use crate::model::projected::{AllocationStatus, Selecting, SubnetView};
 use crate::model::validate;
-use crate::model::view::{AllocationStatus, Selecting, SubnetView};
 
 /// Condition reason: the subnet selects no existing node.
 const NO_GATEWAY_NODE: &str = "NoReadyGateway";

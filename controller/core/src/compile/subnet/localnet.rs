@@ -7,11 +7,11 @@ use crds::{SubnetSpec, names, net};
 use ovsdb::Value;
 
 use super::super::rows;
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::ObjectRef;
 use crate::model::compiled::{Facts, Keep, RowKey, Table};
 use crate::model::io::Config;
-use crate::model::view::PodView;
+use crate::model::projected::PodView;
 use crate::model::watched::Node;
 
 /// Condition reason: the subnet's Vlan cannot be used.

@@ -18,12 +18,12 @@ use crds::{keys, names};
 use serde_json::json;
 
 use super::{balancer, dhcp, meters, report, rows};
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef, Table};
 use crate::model::cost;
+use crate::model::projected::{AllocationStatus, SubnetView, Usage};
 use crate::model::validate::subnet::{INVALID, INVALID_ACL};
 use crate::model::validate::{self, accepted};
-use crate::model::view::{AllocationStatus, SubnetView, Usage};
 
 /// Problems found while compiling the rows.
 #[derive(Default)]

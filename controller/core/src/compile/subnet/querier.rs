@@ -11,10 +11,10 @@ use ovsdb::Value;
 use serde_json::json;
 
 use super::super::rows;
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::ipam::mac;
 use crate::model::compiled::{Column, Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
-use crate::model::view::{Allocation, AllocationStatus, SubnetView};
+use crate::model::projected::{Allocation, AllocationStatus, SubnetView};
 use crate::model::watched::StringMap;
 
 /// The `other_config` keys that are set while snooping is enabled.

@@ -7,7 +7,7 @@ use crds::{SubnetSpec, net};
 use serde_json::json;
 
 use crate::model::io::Config;
-use crate::model::view::{SubnetView, is_ovn_provider};
+use crate::model::projected::{SubnetView, is_ovn_provider};
 
 /// The desired values of the fields.
 pub(super) fn defaults(

@@ -9,9 +9,8 @@ use sha2::{Digest, Sha256};
 
 use super::super::dhcp;
 use super::querier::Querier;
-use crate::compat::Mirror;
-use crate::compile::View;
-use crate::model::view::{SubnetView, Usage};
+use crate::compile::view::View;
+use crate::model::projected::{SubnetView, Usage};
 
 /// Counts and ranges of addresses.
 pub(super) fn counters(usage: &Usage) -> BTreeMap<Arc<str>, serde_json::Value> {
@@ -53,11 +52,7 @@ pub(super) fn network(
     querier: &Querier,
 ) -> BTreeMap<Arc<str>, Value> {
     let uuid = |v4| {
-        let row = subnet
-            .spec
-            .enable_dhcp
-            .then(|| view.row_uuid(&Mirror::released(&dhcp::subnet_row(name, v4))?))
-            .flatten();
+        let row = subnet.spec.enable_dhcp.then(|| view.row_uuid(&dhcp::subnet_row(name, v4))).flatten();
         json!(row.as_deref().unwrap_or_default())
     };
     let rules = subnet.spec.nat_outgoing_policy_rules.iter().enumerate();

@@ -11,11 +11,11 @@ use ovsdb::Value;
 use super::super::dhcp;
 use super::super::rows::{self, RowBuilder};
 use super::localnet;
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::ipam::mac;
 use crate::model::compiled::{Column, Facts, Keep, RowKey, Table};
 use crate::model::io::Config;
-use crate::model::view::{AllocationStatus, Balancer, SubnetView, Usage};
+use crate::model::projected::{AllocationStatus, Balancer, SubnetView, Usage};
 
 /// The logical switch, with its `other_config` where Weir manages that.
 pub(super) fn switch(config: &Config, name: &str, other_config: Option<Column>, facts: &mut Facts) {

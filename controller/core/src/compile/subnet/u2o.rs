@@ -12,10 +12,10 @@ use ovsdb::Value;
 
 use super::super::{balancer, routes, rows, steering};
 use super::{querier, topology};
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Keep, ObjectRef, RowKey, Table};
 use crate::model::io::Config;
-use crate::model::view::{AllocationStatus, SharedUnit, SubnetView};
+use crate::model::projected::{AllocationStatus, SharedUnit, SubnetView};
 use crate::model::watched::Parsed;
 
 /// External ids of the router policies and address sets, as Kube-OVN writes them.
@@ -158,7 +158,7 @@ pub(crate) fn routing(view: &dyn View, name: &Arc<str>, facts: &mut Facts) {
 }
 
 fn to_kube_proxy(view: &dyn View, name: &str, priority: i64, facts: &mut Facts) {
-    let Config { cluster_router: router, service_cluster_ip_range: flag, .. } = view.config();
+    let Config { cluster_router: router, service_cluster_ip_range: flag, .. } = &**view.config();
     let flag = net::parse_dual_cidrs(flag).unwrap_or_default();
     let objects = view.stores().list::<Parsed<Vec<IpNet>>>();
     let services: BTreeSet<IpNet> =

@@ -8,10 +8,11 @@ use serde_json::json;
 
 use super::{Network, peers};
 use crate::compile::report::{self, Outcome, invalid, problem};
-use crate::compile::{View, rows, steering};
+use crate::compile::view::View;
+use crate::compile::{rows, steering};
 use crate::model::compiled::{Facts, Kind};
 use crate::model::isolation::RESTRICTED;
-use crate::model::view::EXTERNAL_TAKES;
+use crate::model::projected::EXTERNAL_TAKES;
 use crate::model::watched::{Node, TenantNetworkClass};
 
 pub(super) const NOT_ALLOWED: &str = "NotAllowed";

@@ -6,8 +6,9 @@ use crds::names;
 
 use super::{Network, class};
 use crate::compile::report::{Outcome, pending, problem};
+use crate::compile::view::View;
 use crate::compile::vpc::external;
-use crate::compile::{View, nat, quota};
+use crate::compile::{nat, quota};
 
 /// The external subnet, if the network asks for it and may have it.
 pub(super) fn uplink(view: &dyn View, network: &Network<'_>) -> Outcome<Option<Arc<str>>> {

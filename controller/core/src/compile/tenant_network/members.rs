@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use super::{Network, class, consent, peers};
 use crate::compile::lookup::pods;
+use crate::compile::quota;
 use crate::compile::report::{Outcome, conflict, invalid, pending, problem};
-use crate::compile::{View, quota};
+use crate::compile::view::View;
 use crate::model::compiled::Kind;
 use crate::model::watched::TenantNetwork;
 
@@ -73,7 +74,7 @@ pub(super) fn check_primary(view: &dyn View, network: &TenantNetwork) -> Outcome
     if !network.spec.is_primary() {
         return Ok(());
     }
-    if view.stores().datapath().secondary {
+    if view.config().secondary {
         return invalid("Weir is a secondary CNI in this cluster; set role to Secondary");
     }
     let others = view.stores().oldest::<TenantNetwork>(Some(namespace));

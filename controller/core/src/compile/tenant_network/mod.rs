@@ -16,10 +16,11 @@ use crds::net::{self, DualNets};
 use serde_json::{Value, json};
 
 use super::report::{self, Outcome, invalid, pending};
-use super::{View, quota, rows, vpc_dns};
+use super::{quota, rows, vpc_dns};
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Gate, Kind};
+use crate::model::projected::VpcView;
 use crate::model::strings::digest;
-use crate::model::view::VpcView;
 use crate::model::watched::{TenantNetwork, VpcDns};
 
 /// A network with a CIDR of its own.

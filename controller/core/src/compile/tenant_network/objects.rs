@@ -7,7 +7,8 @@ use ipnet::IpNet;
 use serde_json::{Value, json};
 
 use super::{Network, peers};
-use crate::compile::{View, nat, rows};
+use crate::compile::view::View;
+use crate::compile::{nat, rows};
 use crate::model::compiled::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
 use crate::model::owner::GeneratedFor;
 use crate::model::strings::digest;

@@ -5,8 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use ipnet::IpNet;
 
 use super::{Network, class, consent, members};
-use crate::compile::View;
 use crate::compile::report::{Outcome, conflict};
+use crate::compile::view::View;
 use crate::model::strings::digest;
 use crate::model::watched::TenantNetwork;
 

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::RowKey;
 use crate::model::io::Config;
-use crate::model::view::{
+use crate::model::projected::{
     Allocation, AllocationStatus, EipView, FailoverState, Interfaces, IpPoolView, NodeGate, NodeView,
     Overlay, PodView, PoolUsage, ProviderView, RetainedView, Selecting, SubnetView, UnitKey, Usage, VipView,
     VlanView, VmView, VpcView,
@@ -99,7 +99,7 @@ pub(crate) fn default_vpc_spec() -> serde_json::Value {
 
 /// The views of a cluster.
 pub(crate) struct Cluster {
-    pub(crate) config: Config,
+    pub(crate) config: crate::model::config::Config,
     pub(crate) pods: BTreeMap<(Arc<str>, Arc<str>), Arc<PodView>>,
     pub(crate) nodes: BTreeMap<Arc<str>, Arc<NodeView>>,
     pub(crate) subnets: BTreeMap<Arc<str>, Arc<SubnetView>>,
@@ -127,7 +127,7 @@ impl Cluster {
     /// The worked example: node `n-1`, and pod `a-0` in namespace `web`.
     pub(crate) fn worked_example(families: Families) -> Self {
         let mut cluster = Self {
-            config: config(families),
+            config: config(families).into(),
             pods: BTreeMap::new(),
             nodes: BTreeMap::new(),
             subnets: BTreeMap::new(),
@@ -291,7 +291,7 @@ impl Cluster {
 }
 
 impl View for Cluster {
-    fn config(&self) -> &Config {
+    fn config(&self) -> &crate::model::config::Config {
         &self.config
     }
     fn pod(&self, namespace: &str, name: &str) -> Option<Arc<PodView>> {
@@ -340,8 +340,7 @@ impl View for Cluster {
     fn had_querier(&self, _: &str) -> bool {
         self.queriers
     }
-    fn row_uuid(&self, row: &crate::compat::facts::RowKey) -> Option<Arc<str>> {
-        let row: &RowKey = &crate::compat::Mirror::own(row);
+    fn row_uuid(&self, row: &RowKey) -> Option<Arc<str>> {
         Some(format!("uuid of {row}").into())
     }
     fn vip_ports(&self, _: &str) -> Arc<BTreeSet<Arc<str>>> {

@@ -12,7 +12,7 @@ use self::fake::{Cluster, Families};
 use self::render::render;
 use super::facts_of as compile;
 use crate::model::compiled::{Facts, Fields, Keep, RowKey, Table};
-use crate::model::view::{AllocationStatus, NodeView, Placement, PodView, UnitKey, VmView};
+use crate::model::projected::{AllocationStatus, NodeView, Placement, PodView, UnitKey, VmView};
 
 fn pod() -> UnitKey {
     UnitKey::Pod("web".into(), "a-0".into())
@@ -124,7 +124,7 @@ fn a_vm_port_is_the_same_for_each_of_its_pods() {
     assert_eq!((&source.rows, &source.members), (&target.rows, &target.members));
     insta::assert_snapshot!(render(&target));
     // With `--keep-vm-ip=false` it is a pod like any other.
-    cluster.config.keep_vm_ip = false;
+    std::sync::Arc::make_mut(&mut cluster.config.base).keep_vm_ip = false;
     assert_eq!(&*compile(&cluster, &pod()).rows[0].row.key, "a-0.web");
 }
 
@@ -248,7 +248,7 @@ fn a_tolerated_problem_is_reported_and_removes_nothing() {
 fn a_pod_on_the_join_subnet_is_in_its_nodes_group_only() {
     let mut cluster = Cluster::worked_example(Families::V4);
     let AllocationStatus::Held(allocation) = cluster.allocations["a-0.web"].clone() else { panic!("held") };
-    let allocation = crate::model::view::Allocation { subnet: "join".into(), ..(*allocation).clone() };
+    let allocation = crate::model::projected::Allocation { subnet: "join".into(), ..(*allocation).clone() };
     cluster.allocations.insert("a-0.web".into(), AllocationStatus::Held(Arc::new(allocation)));
     let facts = compile(&cluster, &pod());
     assert_eq!(facts.members, [super::rows::member("node.n.1", "a-0.web")]);
@@ -300,7 +300,7 @@ fn deletion_of_objects() {
 #[test]
 fn flags_that_became_dual_stack_complete_the_subnets() {
     let mut cluster = Cluster::worked_example(Families::V4);
-    cluster.config.default_cidr = "10.99.0.0/16,fd00:10:16::/112".into();
+    std::sync::Arc::make_mut(&mut cluster.config.base).default_cidr = "10.99.0.0/16,fd00:10:16::/112".into();
     let text = render(&compile(&cluster, &UnitKey::Subnet("ovn-default".into())));
     assert!(text.contains(r#"cidrBlock="10.16.0.0/16,fd00:10:16::/112""#), "{text}");
     assert!(text.contains(r#"gateway="10.16.0.1,fd00:10:16::1""#), "{text}");

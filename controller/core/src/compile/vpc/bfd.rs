@@ -8,11 +8,11 @@ use crds::{BfdPortStatus, VpcSpec};
 use ovsdb::Value;
 
 use super::super::rows;
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::ipam::mac;
 use crate::model::compiled::{Column, Facts, Keep, RowKey, Table};
+use crate::model::projected::Selecting;
 use crate::model::validate;
-use crate::model::view::Selecting;
 
 /// The maximum number of hosting nodes when there is no selector.
 const HOSTS: usize = 3;

@@ -12,9 +12,9 @@ use sha2::{Digest, Sha256};
 
 use super::super::{rows, subnet};
 use super::routes::Route;
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Column, Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
-use crate::model::view::{
+use crate::model::projected::{
     Allocation, AllocationStatus, EXTERNAL_TAKES, EipType, FailoverState, Selecting, SubnetView, VpcView,
 };
 use crate::world::{FIRST, LOWERED, RAISED, TURN};

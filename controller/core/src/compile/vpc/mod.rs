@@ -17,10 +17,10 @@ use crds::BfdPortStatus;
 use serde_json::json;
 
 use super::rows;
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Column, Facts, Fields, Gate, Kind, ObjectRef, Table};
+use crate::model::projected::{Balancer, VpcView};
 use crate::model::validate;
-use crate::model::view::{Balancer, VpcView};
 use topology::Topology;
 
 /// The reason of conditions and events about invalid entries.

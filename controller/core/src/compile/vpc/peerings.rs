@@ -9,7 +9,7 @@ use ovsdb::Value;
 use super::super::{rows, steering};
 use super::routes::Route;
 use super::topology::{Kind, Topology};
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::ipam::mac;
 use crate::model::compiled::{Facts, RowKey, Table};
 use crate::model::validate;

@@ -6,7 +6,7 @@ use ovsdb::Value;
 use super::super::rows;
 use super::tables;
 use super::topology::Topology;
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, Keep, RowKey, Table};
 use crate::model::validate;
 use crate::model::validate::vpc::Policy;

@@ -12,7 +12,7 @@ use super::super::rows;
 use super::external::Outcome;
 use super::tables::RouteTable;
 use super::topology::{Kind, Port, Topology};
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{self, Column, Facts, Keep, RowKey, Table};
 use crate::model::links::Link;
 use crate::model::validate;

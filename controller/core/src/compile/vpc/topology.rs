@@ -5,7 +5,8 @@ use std::net::IpAddr;
 use crds::{VpcSpec, names, net};
 use ipnet::IpNet;
 
-use crate::compile::{View, interconnection};
+use crate::compile::interconnection;
+use crate::compile::view::View;
 use crate::model::validate;
 
 pub(super) struct Port {

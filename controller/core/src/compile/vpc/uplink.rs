@@ -4,7 +4,8 @@
 
 use crds::{VpcSpec, names};
 
-use crate::compile::{View, acl, rows, steering};
+use crate::compile::view::View;
+use crate::compile::{acl, rows, steering};
 use crate::model::compiled::{Facts, Kind, RowKey, Table};
 
 /// Their tier and priority, ahead of all policies.

@@ -8,7 +8,7 @@ use super::SubnetPool;
 use crate::ipam::pool::Pool;
 use crate::ipam::ranges::Ranges;
 use crate::ipam::request::Family;
-use crate::model::view::Usage;
+use crate::model::projected::Usage;
 
 /// Range strings of the status end after this many ranges (with `...`): a
 /// fragmented subnet of 150,000 ports would otherwise exceed what the API server

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use ovsdb::Value;
 use serde::Serialize;
 
+use crate::model::projected::SharedUnit;
 use crate::model::strings::StringMap;
-use crate::model::view::SharedUnit;
 
 pub use crate::model::kinds::Kind;
 use crate::model::resource::Resource;
@@ -234,20 +234,20 @@ pub struct NodeCondition {
 
 /// Desired fields of a Kubernetes object. Only these are written, by a merge patch guarded by the UID.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct KubeFact {
+pub(crate) struct KubeFact {
     /// The object.
-    pub object: ObjectRef,
+    pub(crate) object: ObjectRef,
     /// The UID that the fact applies to; `None` for an object that it creates.
-    pub uid: Option<Arc<str>>,
+    pub(crate) uid: Option<Arc<str>>,
     /// When it may be written.
-    pub gate: Gate,
+    pub(crate) gate: Gate,
     /// What must hold.
-    pub fields: Fields,
+    pub(crate) fields: Fields,
 }
 
 /// The content of a [`KubeFact`].
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub enum Fields {
+pub(crate) enum Fields {
     /// Annotations: `Some` sets, `None` removes.
     Annotations(BTreeMap<Arc<str>, Option<Arc<str>>>),
     /// Annotations that are written until the object has `marker` set to `true`, as a pod's are until

@@ -8,21 +8,21 @@ use super::wire::{
 use super::{BadObject, Decoder, Raw, parsed};
 use crate::model::compiled::Kind;
 use crate::model::watched::{
-    AGENT_IMAGE, ConfigMap, DNS_SETTINGS, EXTERNAL_SETTINGS, Meta, NAT_SETTINGS, NAT_SWITCH, Nad, NamedPort,
-    Namespace, Node, Pod, Workload,
+    ConfigMap, DNS_SETTINGS, EXTERNAL_SETTINGS, Meta, NAT_SETTINGS, NAT_SWITCH, Nad, Namespace, Node, Pod,
+    Workload,
 };
 
 impl Decoder {
-    pub(crate) fn pod(&mut self, mut meta: Meta, raw: &Raw<'_>) -> Result<Pod, BadObject> {
+    pub(crate) fn pod(&mut self, meta: Meta, raw: &Raw<'_>) -> Result<Pod, BadObject> {
         let (spec, status): (WirePodSpec, WirePodStatus) = (raw.spec()?, raw.status()?);
         let generated = meta.labels.contains_key(keys::OWNER_UID_LABEL);
-        if generated && let Some(image) = super::gateway::agent_image(&raw.spec()?) {
-            meta.annotations.insert(AGENT_IMAGE.into(), image.into());
-        }
-        let probed = spec.is_probed().then(|| NamedPort { probed: true, ..NamedPort::default() });
-        let ports: std::sync::Arc<[_]> = spec.named_ports().cloned().chain(probed).collect();
+        let agent_image =
+            if generated { super::gateway::agent_image(&raw.spec()?).map(Into::into) } else { None };
+        let ports: std::sync::Arc<[_]> = spec.named_ports().cloned().collect();
         Ok(Pod {
             meta,
+            agent_image,
+            probed: spec.is_probed(),
             ready: generated && raw.status::<WireNodeStatus>()?.is_ready(),
             named_ports: super::share_small(&mut self.ports, &ports, ports.iter().map(|it| it.name.len())),
             node: self.optional(spec.node_name),

@@ -7,7 +7,7 @@ use serde::de::IgnoredAny;
 
 use super::{BadObject, Decoder, Raw, WireMeta};
 use crate::model::compiled::Kind;
-use crate::model::watched::{GUEST_MAC, Meta, Migration, Vm};
+use crate::model::watched::{Meta, Migration, Vm};
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -110,19 +110,17 @@ impl Decoder {
         } else {
             let spec: WireInstance = raw.spec()?;
             let status: WireInstanceStatus = raw.status()?;
-            let mut template = meta.annotations.clone();
-            if let Some(mac) = spec.guest_mac() {
-                template.insert(GUEST_MAC.into(), mac.into());
-            }
-            (spec, template, status.node_name)
+            (spec, meta.annotations.clone(), status.node_name)
         };
+        let is_instance = raw.kind == Kind::VirtualMachineInstance;
+        let guest_mac = instance.guest_mac().filter(|_| is_instance).map(Into::into);
         let networks = instance.networks.unwrap_or_default().into_iter().filter_map(|network| {
             let target = network.multus?.network_name.filter(|name| !name.is_empty())?;
             let full = if target.contains('/') { target } else { format!("{}/{target}", meta.namespace) };
             Some((network.name.unwrap_or_default().into(), full.into()))
         });
         let networks: Vec<(Arc<str>, Arc<str>)> = networks.collect();
-        Ok(Vm { node: self.optional(node), template, networks, meta })
+        Ok(Vm { node: self.optional(node), template, networks, guest_mac, meta })
     }
 
     pub(crate) fn migration(&mut self, meta: Meta, raw: &Raw<'_>) -> Result<Migration, BadObject> {

@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use ovn_syntax::{DhcpOptions, Family, Match, RaConfigs};
 
 use super::Problem;
-use crate::model::view::is_ovn_provider;
+use crate::model::projected::is_ovn_provider;
 
 /// The reason of conditions and events about a wrong spec.
 pub(crate) const INVALID: &str = "ValidateLogicalSwitchFailed";

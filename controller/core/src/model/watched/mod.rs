@@ -79,8 +79,7 @@ impl Meta {
             keys::ROUTED,
             keys::TUNNEL_IPS,
         ];
-        let is_input =
-            |key: &str| key == AGENT_IMAGE || (key.starts_with(keys::PREFIX) && !RESULTS.contains(&key));
+        let is_input = |key: &str| key.starts_with(keys::PREFIX) && !RESULTS.contains(&key);
         self.annotations.iter().filter(move |(key, _)| is_input(key))
     }
 
@@ -132,41 +131,45 @@ pub struct Owner {
 
 /// A pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Pod {
+pub(crate) struct Pod {
     /// Metadata.
-    pub meta: Meta,
+    pub(crate) meta: Meta,
     /// `spec.nodeName`, empty until scheduled.
-    pub node: Arc<str>,
+    pub(crate) node: Arc<str>,
     /// `spec.hostNetwork`.
-    pub host_network: bool,
+    pub(crate) host_network: bool,
     /// `spec.restartPolicy` is `Always`.
-    pub restart_always: bool,
+    pub(crate) restart_always: bool,
     /// `spec.restartPolicy` is `Never`.
-    pub restart_never: bool,
+    pub(crate) restart_never: bool,
     /// `status.phase`.
-    pub phase: Arc<str>,
+    pub(crate) phase: Arc<str>,
     /// `status.reason` (`Evicted`).
-    pub reason: Arc<str>,
-    /// Container ports that have a name or a `hostPort`, and an entry for those that the kubelet probes.
+    pub(crate) reason: Arc<str>,
+    /// Container ports that have a name or a `hostPort`.
     #[serde(default)]
-    pub named_ports: Arc<[NamedPort]>,
+    pub(crate) named_ports: Arc<[NamedPort]>,
     /// Condition Ready. It is read only for the pods of generated workloads.
     #[serde(default)]
-    pub ready: bool,
+    pub(crate) ready: bool,
+    /// The kubelet sends probes or lifecycle hooks to the pod's address.
+    pub(crate) probed: bool,
+    /// The image of a generated pod that runs nothing but the gateway agent.
+    pub(crate) agent_image: Option<Arc<str>>,
 }
 
 /// A node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Node {
+pub(crate) struct Node {
     /// Metadata.
-    pub meta: Meta,
+    pub(crate) meta: Meta,
     /// InternalIP addresses, in order.
-    pub internal_ips: Vec<Arc<str>>,
+    pub(crate) internal_ips: Vec<Arc<str>>,
     /// ExternalIP addresses.
     #[serde(default)]
-    pub external_ips: Vec<Arc<str>>,
+    pub(crate) external_ips: Vec<Arc<str>>,
     /// Condition Ready is True.
-    pub ready: bool,
+    pub(crate) ready: bool,
 }
 
 /// A namespace.
@@ -352,20 +355,19 @@ pub struct Nad {
     pub kind: NadKind,
 }
 
-/// The key in an instance's [`Vm::template`] of the `macAddress` that its guest has on the pod's default network.
-pub(crate) const GUEST_MAC: &str = "macAddress";
-
 /// A VirtualMachine or VirtualMachineInstance of KubeVirt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Vm {
+pub(crate) struct Vm {
     /// Metadata.
-    pub meta: Meta,
+    pub(crate) meta: Meta,
     /// `status.nodeName` of an instance: where the VM runs.
-    pub node: Arc<str>,
+    pub(crate) node: Arc<str>,
     /// Annotations that its next pod will have.
-    pub template: StringMap,
+    pub(crate) template: StringMap,
     /// Its Multus networks: the name in the spec, and the attachment as `<namespace>/<name>`.
-    pub networks: Vec<(Arc<str>, Arc<str>)>,
+    pub(crate) networks: Vec<(Arc<str>, Arc<str>)>,
+    /// The `macAddress` that an instance's guest has on the pod's default network.
+    pub(crate) guest_mac: Option<Arc<str>>,
 }
 
 /// A VirtualMachineInstanceMigration of KubeVirt.

@@ -48,9 +48,6 @@ pub struct NamedPort {
     /// The port that nodes forward to it, a `hostPort` or `nodePort`.
     #[serde(rename = "hostPort", skip_serializing_if = "Option::is_none")]
     pub(crate) on_node: Option<u16>,
-    /// It stands for the ports to which the kubelet sends a pod's probes and hooks, and has no name or number.
-    #[serde(skip)]
-    pub(crate) probed: bool,
 }
 
 /// What load balancers depend on in a Service.

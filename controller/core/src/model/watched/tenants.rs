@@ -52,8 +52,6 @@ pub(crate) const EXTERNAL_SETTINGS: &str = "ovn-external-gw-config";
 pub(crate) const DEFAULT_EXTERNAL_SUBNET: &str = "ovn-vpc-external-network";
 /// The program of gateway pods.
 pub(crate) const AGENT: &str = "/kube-ovn/weir-gateway";
-/// An annotation that the decoder adds to a pod that runs nothing but [`AGENT`]: its image. The API admits no such key.
-pub(crate) const AGENT_IMAGE: &str = "agent image";
 
 impl ConfigMap {
     /// A value, unless it is blank.

@@ -14,9 +14,9 @@ use std::sync::Arc;
 
 use crate::model::compiled::{EventFact, Gate, Kind, ObjectRef};
 use crate::model::isolation::DELAYED;
-use crate::model::view::UnitKey;
+use crate::model::projected::UnitKey;
 use crate::model::watched::Object;
-use crate::world::{PendingEvent, World};
+use crate::world::{UnitEvent, World};
 use classify::Class;
 
 /// A namespace can spend the credit of this much time at once.
@@ -91,7 +91,7 @@ pub(super) struct Pacer {
     due: BTreeSet<(u64, Arc<str>)>,
     arrivals: u64,
     /// Warnings for the objects that have begun to wait.
-    pub(super) events: Vec<PendingEvent>,
+    pub(super) events: Vec<UnitEvent>,
 }
 
 impl Pacer {
@@ -201,7 +201,7 @@ impl Pacer {
     }
 }
 
-fn warning(change: &Change, rate: u64) -> Option<PendingEvent> {
+fn warning(change: &Change, rate: u64) -> Option<UnitEvent> {
     let message = format!(
         "namespace {} changes its network faster than --namespace-change-rate={rate} flows a second, so this change waits",
         change.object.namespace
@@ -214,5 +214,5 @@ fn warning(change: &Change, rate: u64) -> Option<PendingEvent> {
         message: message.into(),
         gate: Gate::Now,
     };
-    Some(PendingEvent { unit: UnitKey::Namespace(change.object.namespace.clone()), event })
+    Some(UnitEvent { unit: UnitKey::Namespace(change.object.namespace.clone()), event })
 }

@@ -9,7 +9,7 @@ use super::Commit;
 use super::diff::Change;
 use super::pending::{Group, Item};
 use crate::model::compiled::RowKey;
-use crate::model::view::UnitKey;
+use crate::model::projected::UnitKey;
 use crate::reconcile::commit::claims;
 use crate::reconcile::desired::Desired;
 

@@ -5,7 +5,7 @@ use ovsdb::{OperationResult, TransactError, TransactErrorKind};
 use super::epoch::Epoch;
 use super::pending::{Group, Phase};
 use super::{BackOff, Commit, InFlight, UNCONVERGED};
-use crate::model::view::UnitKey;
+use crate::model::projected::UnitKey;
 
 impl Commit {
     /// The connection was lost, so the outcome of transactions in flight is unknown until the next load.

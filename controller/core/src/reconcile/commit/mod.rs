@@ -31,7 +31,7 @@ use ovsdb::{Replica, RowChange, Schema, Uuid};
 
 use crate::model::compiled::{Facts, Keep, MemberFact, RowKey, Table};
 use crate::model::io::{Config, Output};
-use crate::model::view::UnitKey;
+use crate::model::projected::UnitKey;
 use crate::reconcile::desired::{Desired, Touched};
 
 use crate::model::compiled::MEMBER_COLUMNS;

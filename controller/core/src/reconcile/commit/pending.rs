@@ -10,7 +10,7 @@ use std::sync::Arc;
 use ovsdb::Uuid;
 
 use crate::model::compiled::{MemberFact, RowKey, Table};
-use crate::model::view::UnitKey;
+use crate::model::projected::UnitKey;
 
 /// One thing that may differ from the replica.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

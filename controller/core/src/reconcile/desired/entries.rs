@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::model::compiled::{EntryFact, RowKey};
-use crate::model::view::UnitKey;
+use crate::model::projected::UnitKey;
 
 /// A unit and the value that it gives an entry.
 pub(crate) type Stated = (UnitKey, Option<Arc<str>>);

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::model::compiled::{Column, Facts, Keep, MemberFact, RowFact, RowKey, Table};
-use crate::model::view::UnitKey;
+use crate::model::projected::UnitKey;
 use crate::reconcile::engine::Recompiled;
 use entries::Entries;
 

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use crate::compile::Compiler;
 use crate::model::compiled::{Facts, ObjectRef};
 use crate::model::dependencies::ReadKey;
-use crate::model::view::{SharedUnit, UnitKey};
+use crate::model::projected::{SharedUnit, UnitKey};
 use crate::world::World;
 
 use compact::Compactor;
@@ -363,9 +363,9 @@ impl Engine {
                 let config = world.config();
                 *name == config.node_switch || *name == config.default_ls || world.subnet(name).is_some()
             }
-            UnitKey::Node(name) => world.node(name).is_some(),
+            UnitKey::Node(name) => world.node_view(name).is_some(),
             UnitKey::Namespace(name) => world.namespace(name).is_some(),
-            UnitKey::Pod(namespace, name) => world.pod(namespace, name).is_some(),
+            UnitKey::Pod(namespace, name) => world.pod_view(namespace, name).is_some(),
             UnitKey::Ip(name) => world.orphan_ip(name).is_some(),
             UnitKey::IpPool(name) => world.ippool(name).is_some(),
             UnitKey::Vip(name) => world.vip(name).is_some(),

@@ -6,12 +6,11 @@ use std::sync::Arc;
 
 use ovsdb::Schema;
 
-use crate::compat::Mirror;
-use crate::compat::facts::RowKey;
-use crate::compile::View;
+use crate::compile::view::View;
+use crate::model::compiled::RowKey;
+use crate::model::config::Config;
 use crate::model::dependencies::{ReadKey, StoreKey};
-use crate::model::io::Config;
-use crate::model::view::{
+use crate::model::projected::{
     Allocation, AllocationStatus, EipView, FailoverState, Interfaces, IpPoolView, NodeGate, NodeView,
     Overlay, PodView, PoolUsage, ProviderView, RetainedView, Selecting, SubnetView, Usage, VipView, VlanView,
     VmView, VpcView,
@@ -57,17 +56,17 @@ impl<'a> Recorder<'a> {
 
 impl View for Recorder<'_> {
     fn config(&self) -> &Config {
-        self.world.config()
+        &self.world.config
     }
     fn pod(&self, namespace: &str, name: &str) -> Option<Arc<PodView>> {
         let (namespace, name) = self.world.pod_name(namespace, name);
-        let view = self.world.pod(&namespace, &name);
+        let view = self.world.pod_view(&namespace, &name);
         self.note(|| ReadKey::Pod(namespace, name));
         view
     }
     fn node(&self, name: &str) -> Option<Arc<NodeView>> {
         self.note(|| ReadKey::Node(name.into()));
-        self.world.node(name)
+        self.world.node_view(name)
     }
     fn subnet(&self, name: &str) -> Option<Arc<SubnetView>> {
         self.note(|| ReadKey::Subnet(name.into()));
@@ -114,8 +113,8 @@ impl View for Recorder<'_> {
         self.world.had_querier(subnet)
     }
     fn row_uuid(&self, row: &RowKey) -> Option<Arc<str>> {
-        self.note(|| ReadKey::RowUuid(row.own()));
-        self.world.row_uuid(row)
+        self.note(|| ReadKey::RowUuid(row.clone()));
+        self.world.uuid_of(row)
     }
     fn vip_ports(&self, address: &str) -> Arc<BTreeSet<Arc<str>>> {
         self.note(|| ReadKey::VipPorts(address.into()));

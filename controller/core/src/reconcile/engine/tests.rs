@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::*;
-use crate::compile::View;
+use crate::compile::view::View;
 use crate::model::compiled::{Kind, ObjectRef, RowFact, RowKey, Table};
 use crate::model::objects::{Meta, Namespace, Node, Object};
 use crate::tests::sim::config;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::{Engine, Fingerprints, Recompiled, Recorder, SchemaFacts};
 use crate::model::compiled::Facts;
 use crate::model::dependencies::ReadKey;
+use crate::model::projected::UnitKey;
 use crate::model::verify::Differences;
-use crate::model::view::UnitKey;
 use crate::world::World;
 
 impl Engine {
@@ -24,7 +24,7 @@ impl Engine {
         found: &mut Differences,
         mut each: impl FnMut(Recompiled),
     ) {
-        let mut units = world.units();
+        let mut units = world.unit_keys();
         units.extend(self.units().flat_map(|(_, facts)| &facts.needs).cloned().map(UnitKey::Shared));
         let demanded = units.len();
         units.extend(self.units.iter().map(|(unit, _)| unit.clone()));

@@ -6,10 +6,10 @@ use std::collections::VecDeque;
 use super::Publish;
 use crate::model::compiled::{EventFact, Gate, Kind, ObjectRef};
 use crate::model::io::KubeWrite;
-use crate::model::view::UnitKey;
+use crate::model::projected::UnitKey;
 use crate::model::watched::Object;
 use crate::reconcile::engine::{Statement, event_fingerprint};
-use crate::world::{PendingEvent, SECURITY_UPDATED, World};
+use crate::world::{SECURITY_UPDATED, UnitEvent, World};
 
 impl Publish {
     pub(super) fn unit_events(&mut self, unit: &UnitKey, statement: &Statement) {
@@ -66,7 +66,7 @@ const MAX_PENDING_EVENTS: usize = 4096;
 
 impl Publish {
     /// Queues an event from the world. Only the leader emits them.
-    pub(crate) fn tell(&mut self, event: PendingEvent) {
+    pub(crate) fn tell(&mut self, event: UnitEvent) {
         if self.active {
             self.pending_events.push_back(event);
             if self.pending_events.len() > MAX_PENDING_EVENTS {
@@ -80,7 +80,7 @@ impl Publish {
         let (due, later) =
             std::mem::take(&mut self.pending_events).into_iter().partition(|n| !self.open.contains(&n.unit));
         self.pending_events = later;
-        let due: VecDeque<PendingEvent> = due;
+        let due: VecDeque<UnitEvent> = due;
         self.outbox.extend(due.into_iter().map(|pending| pending.event));
     }
 

@@ -21,9 +21,9 @@ use std::sync::Arc;
 
 use crate::model::compiled::{EventFact, Facts, Gate, Kind, ObjectRef};
 use crate::model::io::{KubeWrite, Output};
-use crate::model::view::UnitKey;
+use crate::model::projected::UnitKey;
 use crate::reconcile::engine::{Engine, SchemaFacts, Statement};
-use crate::world::{PendingEvent, World};
+use crate::world::{UnitEvent, World};
 
 use events::failure_event;
 use expectations::Expectation;
@@ -102,7 +102,7 @@ impl Source<'_> {
 pub(crate) struct Publish {
     active: bool,
     /// Sorted. Usually there is one unit, which needs no tree.
-    units_of: BTreeMap<ObjectRef, Vec<UnitKey>>,
+    pub(crate) units_of: BTreeMap<ObjectRef, Vec<UnitKey>>,
     /// Units with rows that are not in the database yet.
     open: BTreeSet<UnitKey>,
     /// Units with new Kubernetes facts that depend on rows whose commit state is not known yet.
@@ -123,7 +123,7 @@ pub(crate) struct Publish {
     unsent_events: BTreeMap<ObjectRef, Vec<(UnitKey, EventFact)>>,
     outbox: Vec<EventFact>,
     /// Events to emit once their unit's rows are committed.
-    pending_events: VecDeque<PendingEvent>,
+    pending_events: VecDeque<UnitEvent>,
     drift: BTreeSet<ObjectRef>,
     counters: Counters,
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::model::compiled::Facts;
-use crate::model::view::UnitKey;
+use crate::model::projected::UnitKey;
 
 /// The maximum number of cached units.
 const CAPACITY: usize = 2048;

@@ -8,7 +8,7 @@ use super::writes::first_write;
 use super::{COMMIT_FAILED, Publish, Source};
 use crate::model::compiled::{Facts, Fields, Gate, ObjectRef};
 use crate::model::io::KubeWrite;
-use crate::model::view::UnitKey;
+use crate::model::projected::UnitKey;
 
 impl Publish {
     /// Compares one object with the facts about it.

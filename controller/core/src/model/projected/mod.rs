@@ -24,14 +24,14 @@ pub use networks::{
     NodeGate, Overlay, ProviderFold, ProviderNode, ProviderView, SubnetView, VlanView, VpcView,
     is_ovn_provider,
 };
-pub use shared::{Balancer, SharedUnit};
-pub use workloads::{
-    INSTANCE, Interface, Interfaces, MACHINE, NodeView, Placement, PodView, RetainedView, VmView,
-};
+pub use shared::Balancer;
+pub(crate) use shared::SharedUnit;
+pub use workloads::{INSTANCE, Interface, Interfaces, MACHINE, Placement, RetainedView, VmView};
+pub(crate) use workloads::{NodeView, PodView};
 
 /// The key of a unit.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
-pub enum UnitKey {
+pub(crate) enum UnitKey {
     /// `NB_Global` options and external_ids that the flags decide.
     Globals,
     /// A Vpc by name: router and default routes.
@@ -70,7 +70,7 @@ pub enum UnitKey {
 
 impl UnitKey {
     /// The unit of an object; `None` for kinds without units.
-    pub fn of(object: &ObjectRef) -> Option<Self> {
+    pub(crate) fn of(object: &ObjectRef) -> Option<Self> {
         let name = object.name.clone();
         Some(match object.kind {
             Kind::Pod => Self::Pod(object.namespace.clone(), name),

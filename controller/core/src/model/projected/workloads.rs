@@ -6,30 +6,30 @@ use std::sync::Arc;
 use crate::model::watched::StringMap;
 
 /// The view of a pod: what its port depends on.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PodView {
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PodView {
     /// UID.
-    pub uid: Arc<str>,
+    pub(crate) uid: Arc<str>,
     /// Node, empty until scheduled.
-    pub node: Arc<str>,
+    pub(crate) node: Arc<str>,
     /// The pod is alive and not on the host network.
-    pub wants_network: bool,
+    pub(crate) wants_network: bool,
     /// It is being deleted or finished: keep what is there, create nothing new.
-    pub terminating: bool,
+    pub(crate) terminating: bool,
     /// Annotations users set as requests, without those the controller writes:
     /// `ip_address`/`mac_address` count only while the pod is not `allocated`.
-    pub requests: StringMap,
+    pub(crate) requests: StringMap,
     /// Owner kind/name when StatefulSet or VirtualMachineInstance.
-    pub owner: Option<(Arc<str>, Arc<str>)>,
+    pub(crate) owner: Option<(Arc<str>, Arc<str>)>,
     /// The annotations that make its IP object outlive it.
-    pub kept: StringMap,
+    pub(crate) kept: StringMap,
     /// It has, or had, secondary interfaces.
-    pub networks: bool,
+    pub(crate) networks: bool,
 }
 
 impl PodView {
     /// The VM that the pod runs, after which its ports are named with `--keep-vm-ip`.
-    pub fn machine(&self, config: &crate::model::io::Config) -> Option<&Arc<str>> {
+    pub(crate) fn machine(&self, config: &crate::model::io::Config) -> Option<&Arc<str>> {
         let (kind, name) = self.owner.as_ref()?;
         (config.keep_vm_ip && &**kind == INSTANCE).then_some(name)
     }
@@ -62,22 +62,22 @@ pub struct VmView {
 }
 
 /// The view of a node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeView {
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct NodeView {
     /// UID.
-    pub uid: Arc<str>,
+    pub(crate) uid: Arc<str>,
     /// First InternalIP per family.
-    pub ipv4: Option<Ipv4Addr>,
+    pub(crate) ipv4: Option<Ipv4Addr>,
     /// First IPv6 InternalIP.
-    pub ipv6: Option<Ipv6Addr>,
+    pub(crate) ipv6: Option<Ipv6Addr>,
     /// `ovn.kubernetes.io/chassis`, as the daemon wrote it.
-    pub chassis: Option<Arc<str>>,
+    pub(crate) chassis: Option<Arc<str>>,
     /// Condition Ready.
-    pub ready: bool,
+    pub(crate) ready: bool,
     /// It fails gateway probes.
-    pub silent: bool,
+    pub(crate) silent: bool,
     /// Another node with the same port group names, in which dashes become dots.
-    pub namesake: Option<Arc<str>>,
+    pub(crate) namesake: Option<Arc<str>>,
 }
 
 /// A secondary interface of a pod.

@@ -8,7 +8,7 @@ use crate::model::watched::Protocol;
 
 /// A unit that exists while others list it in [`crate::model::compiled::Facts::needs`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
-pub enum SharedUnit {
+pub(crate) enum SharedUnit {
     /// A load balancer beyond the six that every VPC has.
     LoadBalancer(Balancer),
     /// The ClusterIPs of a VPC, and the ACLs that go with them.

@@ -1,0 +1,42 @@
+//! The core's configuration.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use super::io;
+
+/// The validated flags. A new flag becomes a field here.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Config {
+    /// The remaining flags, to which this type dereferences.
+    pub base: Arc<io::Config>,
+    /// `--datapath-type`: whether the datapath is OVS's userspace one. `None` selects rows that suit both.
+    pub userspace: Option<bool>,
+    /// `--enable-ovn-ipsec`.
+    pub encrypted: bool,
+    /// `--non-primary-cni-mode`: another plugin gives pods their default interface.
+    pub secondary: bool,
+    /// `--overlay-mtu`: the MTU of overlay pods, unless the nodes derive it.
+    pub mtu: Option<u16>,
+    /// `--service-shards`: how many load balancers share the default VPC's plain TCP Services. 0 is none.
+    pub service_shards: u8,
+    /// `--enable-lb-svc`: a Service's annotation `attachmentprovider` selects its pool.
+    pub provider_pools: bool,
+    /// `--enable-flow-records`: connections that no rule decides about are recorded too.
+    pub flows: bool,
+}
+
+impl Deref for Config {
+    type Target = io::Config;
+
+    fn deref(&self) -> &io::Config {
+        &self.base
+    }
+}
+
+impl From<io::Config> for Config {
+    fn from(base: io::Config) -> Self {
+        Self { base: Arc::new(base), ..Self::default() }
+    }
+}

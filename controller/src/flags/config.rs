@@ -1,0 +1,34 @@
+//! Reads the flags of the core's configuration.
+
+use controller_core::model::config::Config;
+
+use super::Flags;
+use super::settings::{SettingError, invalid};
+
+pub(super) const TYPE: &str = "OVS_DATAPATH_TYPE";
+pub(super) const MTU: &str = "OVERLAY_MTU";
+
+impl Flags {
+    /// All of the configuration except [`Config::base`].
+    pub(crate) fn core_config(&self, env: impl Fn(&str) -> Option<String>) -> Result<Config, SettingError> {
+        let mut config = Config::default();
+        config.encrypted = self.values.enable_ovn_ipsec;
+        config.secondary = self.values.non_primary_cni_mode;
+        config.provider_pools = self.values.enable_lb_svc;
+        config.flows = env(crds::flows::ENABLED).is_some_and(|value| value == "true");
+        let shards = self.values.service_shards;
+        let error = |_| invalid("--service-shards", format!("{shards} is out of range"), "give 0 to 255");
+        config.service_shards = shards.try_into().map_err(error)?;
+        if let Some(text) = env(MTU).filter(|text| !text.is_empty()) {
+            let error = |_| invalid(MTU, format!("`{text}` is not an MTU"), "give a number of bytes");
+            config.mtu = Some(text.parse().map_err(error)?).filter(|mtu| *mtu != 0);
+        }
+        config.userspace = match &*env(TYPE).unwrap_or_default() {
+            "" => None,
+            "system" => Some(false),
+            "netdev" => Some(true),
+            other => return Err(invalid(TYPE, format!("`{other}` is unknown"), "use system or netdev")),
+        };
+        Ok(config)
+    }
+}
