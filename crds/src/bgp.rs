@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Net};
 use serde::{Deserialize, Serialize};
 
 use crate::spec::SecretKey;
@@ -162,6 +162,9 @@ pub struct Evpn {
     pub vni: u32,
     /// Imported and exported. Without any, FRR derives one from the AS number and the VNI.
     pub route_targets: BTreeSet<String>,
+    /// The sources of VXLAN packets that are accepted although no learned route leads to them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub trusted_endpoints: Vec<Ipv4Net>,
 }
 
 impl Evpn {
@@ -180,7 +183,22 @@ impl Evpn {
             route_target(text.trim())
                 .ok_or_else(|| format!("the route target {text:?} is not ASN:NUMBER or IPV4:NUMBER"))
         });
-        Ok(Self { vni: spec.vni, route_targets: targets.collect::<Result<_, _>>()? })
+        Ok(Self { vni: spec.vni, route_targets: targets.collect::<Result<_, _>>()?, ..Self::default() })
+    }
+
+    /// Sets the trusted endpoints, each an address or a CIDR.
+    ///
+    /// # Errors
+    /// A message that names the entry at fault.
+    pub fn with_trusted_endpoints(self, entries: &[String]) -> Result<Self, String> {
+        let parse = |text: &str| {
+            let net = text.parse::<Ipv4Net>().or_else(|_| text.parse::<Ipv4Addr>().map(Ipv4Net::from));
+            net.map_err(|_| format!("trustedEndpoints: {text:?} is not an IPv4 address or CIDR"))
+        };
+        let texts =
+            entries.iter().flat_map(|entry| entry.split(',')).map(str::trim).filter(|text| !text.is_empty());
+        let nets = texts.map(parse).collect::<Result<_, _>>()?;
+        Ok(Self { trusted_endpoints: Ipv4Net::aggregate(&nets), ..self })
     }
 }
 

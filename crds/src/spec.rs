@@ -148,6 +148,9 @@ fields! {
     pub struct EvpnConfFields {
         /// The gateways that may join the VPN.
         pub access: EvpnAccess,
+        /// IPv4 addresses or CIDRs from which gateways accept VXLAN, besides the next hops of their learned routes.
+        #[schemars(length(max = 256))]
+        pub trusted_endpoints: Vec<String>,
     }
 
     /// The users of an EvpnConf.

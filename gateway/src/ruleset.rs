@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-use crds::bgp::Routing;
+use crds::bgp::{Evpn, Routing};
 use crds::gateway::{Config, Direction, EXTERNAL_INTERFACE as EXTERNAL, INTERNAL_INTERFACE, Limit, Protocol};
 use ipnet::IpNet;
 
@@ -59,7 +59,8 @@ pub(crate) fn render(config: &Config, routing: Option<&Routing>, endpoints: &BTr
     let private = format!(
         "iifname != {{ lo, {internal} }} fib daddr . iif type != {{ local, broadcast, multicast }} drop"
     );
-    let guard = if tunnelled { tunnel_guard(endpoints) } else { Vec::new() };
+    let guard =
+        if tunnelled { tunnel_guard(routing.and_then(|it| it.evpn.as_ref()), endpoints) } else { Vec::new() };
     chain("input", "type filter hook input priority 0", &[vec![private], guard].concat());
     // With the gateway's address, a pod could open a session and announce anything.
     chain("forward", FORWARD_HOOK, &[sessions("daddr", "dport", "drop"), forward(config, outside)].concat());
@@ -141,8 +142,11 @@ fn no_snat(config: &Config) -> Vec<(&'static str, String)> {
 }
 
 /// Anyone else who reaches the VXLAN port could send packets into the VPC.
-fn tunnel_guard(endpoints: &BTreeSet<IpAddr>) -> Vec<String> {
-    let (port, known) = (tunnel::PORT, Vec::from_iter(endpoints.iter().map(ToString::to_string)).join(", "));
+fn tunnel_guard(evpn: Option<&Evpn>, learned: &BTreeSet<IpAddr>) -> Vec<String> {
+    let trusted = evpn.into_iter().flat_map(|evpn| &evpn.trusted_endpoints).copied().map(IpNet::V4);
+    let endpoints = IpNet::aggregate(&trusted.chain(learned.iter().copied().map(IpNet::from)).collect());
+    let known = Vec::from_iter(endpoints.iter().map(ToString::to_string)).join(", ");
+    let port = tunnel::PORT;
     let accept = format!("iifname {EXTERNAL} ip saddr {{ {known} }} udp dport {port} accept");
     (!endpoints.is_empty()).then_some(accept).into_iter().chain([format!("udp dport {port} drop")]).collect()
 }

@@ -349,3 +349,34 @@ fn only_the_active_replica_takes_the_eips() {
     network.apply(&with_active("10.0.0.3"));
     assert!(!has_eip(&network));
 }
+
+/// A pair of switches announces its members' addresses, and sends from a shared one.
+#[test]
+fn vxlan_is_accepted_from_trusted_endpoints_without_a_route() {
+    const ENDPOINTS: [&str; 3] = ["192.0.2.1", "192.0.2.9", "192.0.2.99"];
+    let network = Network::with(&config(|f| json!({"egress": {"noSnat": [f.net("10.1.0.0/24")]}})));
+    let trust = |endpoints: &[&str]| {
+        network.apply_routing(&json!({"tunnelled": true, "evpn": {"vni": 7, "trustedEndpoints": endpoints}}));
+    };
+    trust(&[]);
+    let link = network.gateway.sh("ip -brief link show br-vpn");
+    let mac = link.split_whitespace().nth(2).unwrap();
+    network.outside.sh(&format!(
+        "ip address add 192.0.2.9/24 dev eth0; ip address add 192.0.2.99/24 dev eth0
+        ip link add vpn up type vxlan id 7 remote 192.0.2.2 dstport 4789
+        ip route add 10.1.0.5 dev vpn; ip neighbor add 10.1.0.5 lladdr {mac} dev vpn"
+    ));
+    let pod = network.pods.udp(Family::V4.at("10.1.0.5", 9));
+    let sender = network.outside.udp(Family::V4.at(INTERNET, 9));
+    let arrives_from = |endpoint| {
+        network.outside.sh(&format!("ip route replace 192.0.2.2 dev eth0 src {endpoint}"));
+        sender.send_to(b"hello", pod.local_addr().unwrap()).unwrap();
+        !silent(&pod)
+    };
+    trust(&["192.0.2.0/28", "192.0.2.9/32"]);
+    eventually("the range is trusted", || ENDPOINTS.map(arrives_from) == [true, true, false]);
+    trust(&["192.0.2.9/32"]);
+    eventually("one address is trusted", || ENDPOINTS.map(arrives_from) == [false, true, false]);
+    trust(&[]);
+    assert_eq!(ENDPOINTS.map(arrives_from), [false; 3]);
+}

@@ -237,6 +237,13 @@ impl Network {
         fs::rename(at("..data_tmp"), at("..data")).unwrap();
     }
 
+    pub(crate) fn apply_routing(&self, routing: &Value) {
+        let draft = self.directory.path().join("draft");
+        fs::write(&draft, routing.to_string()).unwrap();
+        fs::rename(draft, self.directory.path().join(crds::bgp::CONFIG_KEY)).unwrap();
+        self.wait_ready();
+    }
+
     pub(crate) fn remove_config(&self) {
         fs::remove_file(self.directory.path().join("..data")).unwrap();
     }

@@ -11,6 +11,10 @@ pub(super) fn peering(conf: &BgpConf) -> Result<Peering, String> {
     Peering::new(&conf.spec)?.with_secret(conf.spec.added.password_secret_ref.as_ref())
 }
 
+pub(super) fn vpn(conf: &EvpnConf) -> Result<Evpn, String> {
+    Evpn::new(&conf.spec)?.with_trusted_endpoints(&conf.spec.added.trusted_endpoints)
+}
+
 pub(super) fn compile(conf: &BgpConf, facts: &mut Facts) {
     let meta = &conf.meta;
     let object = report::reference(conf);
@@ -29,7 +33,7 @@ pub(super) fn compile(conf: &BgpConf, facts: &mut Facts) {
 }
 
 pub(super) fn evpn(conf: &EvpnConf, facts: &mut Facts) {
-    if let Err(message) = Evpn::new(&conf.spec) {
+    if let Err(message) = vpn(conf) {
         rows::warning(facts, &report::reference(conf), &conf.meta.uid, "InvalidSpec", &message);
     }
 }

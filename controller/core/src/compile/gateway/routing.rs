@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crds::bgp::{Evpn, Peering, Routing};
+use crds::bgp::{Peering, Routing};
 use crds::net::overlap;
 use crds::spec::RouteFilters;
 use crds::{BgpConfSpec, keys, names};
@@ -145,7 +145,7 @@ pub(super) fn of_egress(
     let (mut outcome, what) = (Ok(()), format!("BgpConf {}", spec.bgp_conf));
     if let Some(evpn) = evpn {
         let what = format!("EvpnConf {}", spec.evpn_conf);
-        (routing.evpn, outcome) = or_last(&what, Evpn::new(&evpn.spec), last.evpn);
+        (routing.evpn, outcome) = or_last(&what, bgp_conf::vpn(evpn), last.evpn);
         if !workload.config.external_gateways.iter().any(IpAddr::is_ipv4) {
             return invalid(format!("EVPN needs IPv4 in Subnet {}", spec.external_subnet));
         }

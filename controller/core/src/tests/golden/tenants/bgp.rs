@@ -92,6 +92,21 @@ fn a_missing_vpn_keeps_the_gateway_closed() {
 }
 
 #[test]
+fn trusted_endpoints_reach_the_gateway_and_a_typo_keeps_the_last_ones() {
+    let (mut bench, _, gateway) = peered();
+    let conf = create(&mut bench, Kind::EVPN_CONF, "vpn", json!({ "vni": 7 }));
+    change(&mut bench, &gateway, json!({ "evpnConf": "vpn" }));
+    change(&mut bench, &conf, json!({ "trustedEndpoints": [" 192.0.2.9,", "198.51.100.7/24"] }));
+    let expected = json!(["192.0.2.9/32", "198.51.100.0/24"]);
+    assert_eq!(routing(&bench, "blue")["evpn"]["trustedEndpoints"], expected);
+    for typo in ["192.0.2.0/", "fd00::/64"] {
+        change(&mut bench, &conf, json!({ "trustedEndpoints": ["0.0.0.0/0", typo] }));
+        assert_problem(&bench, &gateway, "InvalidSpec", typo);
+        assert_eq!(routing(&bench, "blue")["evpn"]["trustedEndpoints"], expected);
+    }
+}
+
+#[test]
 fn the_condition_follows_the_nodes_report() {
     let (mut bench, _, gateway) = peered();
     let report = |bench: &mut Bench, problem: &str| {
