@@ -23,6 +23,8 @@ const VPC_EIP: &str = "ovn.kubernetes.io/vpc_eip";
 pub(super) struct Problem {
     pub(super) reason: Arc<str>,
     pub(super) message: String,
+    /// The cause is in an object that the spec refers to.
+    inherited: bool,
 }
 
 impl Problem {
@@ -34,7 +36,7 @@ impl Problem {
 pub(super) type Outcome<T = ()> = Result<T, Problem>;
 
 pub(super) fn problem<T>(reason: &str, message: impl Into<String>) -> Outcome<T> {
-    Err(Problem { reason: reason.into(), message: excerpt(&message.into(), 1000) })
+    Err(Problem { reason: reason.into(), message: excerpt(&message.into(), 1000), inherited: false })
 }
 
 pub(super) fn invalid<T>(message: impl Into<String>) -> Outcome<T> {
@@ -63,7 +65,7 @@ pub(super) fn found<T>(object: Option<T>, kind: &str, name: &str) -> Outcome<T> 
 pub(super) fn subnet(view: &dyn View, name: &str) -> Outcome<Arc<SubnetView>> {
     let subnet = found(view.subnet(name), "Subnet", name)?;
     match &subnet.invalid {
-        Some((_, message)) => invalid(format!("Subnet {name} cannot be used: {message}")),
+        Some((_, message)) => invalid(format!("Subnet {name} cannot be used: {message}")).map_err(|problem| Problem { inherited: true, ..problem }),
         None => Ok(subnet),
     }
 }
@@ -103,6 +105,9 @@ pub(super) fn ready<V>(facts: &mut Facts, object: &ObjectRef, uid: &Arc<str>, ou
     };
     if outcome.as_ref().is_err_and(|problem| !problem.is_pending()) {
         rows::warning(facts, object, uid, why.0, why.1);
+    }
+    if outcome.as_ref().is_err_and(|problem| problem.inherited) {
+        facts.inherited_problem = Some(why.1.into());
     }
     rows::condition(facts, object, uid, gate, ("Ready", outcome.is_ok()), why);
     gate

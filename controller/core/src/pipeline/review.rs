@@ -37,11 +37,6 @@ pub struct Review {
     pub placement: Vec<Vec<Vec<LabelSelectorRequirement>>>,
 }
 
-/// Whether a spec is invalid only because of another object. Conditions have one reason for both cases.
-fn blames_reference(message: &str) -> bool {
-    [" does not exist", " cannot be used: "].iter().any(|words| message.contains(words))
-}
-
 /// Whether it is a SwitchLBRule whose VPC follows from pods and subnets, which may come later in the manifest.
 fn has_derived_vpc(object: &Object) -> bool {
     object.kind() == Kind::SwitchLbRule && !object.meta().annotations.contains_key(crds::keys::LOGICAL_ROUTER)
@@ -102,7 +97,7 @@ impl Core {
         for (reason, message) in conditions.chain(events.map(|event| (&event.reason, &event.message))) {
             let severity = match &**reason {
                 "Pending" | "LoadBalancerNotAnnounced" => continue,
-                "InvalidSpec" if blames_reference(message) => Severity::OutOfOrder,
+                "InvalidSpec" if facts.inherited_problem.as_ref() == Some(message) => Severity::OutOfOrder,
                 "NotAllowed" if awaits_class => Severity::OutOfOrder,
                 "Conflict" if has_derived_vpc(object) => Severity::OutOfOrder,
                 "InvalidSpec" | "Conflict" | "NotAllowed" | "QuotaExceeded" => Severity::Refusal,

@@ -24,7 +24,6 @@ fn finding(error: &Error) -> Finding {
             Warning.of(error)
         }
         Error::Blocked(_) | Error::NoSubnet(_) | Error::NoPool { .. } => OutOfOrder.of(error),
-        Error::InvalidRequest(message) if message.contains(" does not exist") => OutOfOrder.of(error),
         _ => Refusal.of(error),
     }
 }
@@ -138,7 +137,9 @@ fn pod_objections(world: &World, pod: &Pod) -> Vec<Finding> {
                 continue;
             }
             RequestState::Refuse(error) => {
-                found.push(finding(&error));
+                let vip = pod.meta.annotations.get(keys::VIP);
+let awaits_vip = vip.is_some_and(|name| error == vips::missing(name.trim()));
+found.push(if awaits_vip { OutOfOrder.of(error) } else { finding(&error) });
                 continue;
             }
             RequestState::Wait => continue,

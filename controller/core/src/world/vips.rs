@@ -96,6 +96,11 @@ impl Vips {
     }
 }
 
+/// The error of a pod that names a Vip which does not exist.
+pub(super) fn missing(name: &str) -> Error {
+    Error::InvalidRequest(format!("annotation {}: Vip {name} does not exist; create it, or correct the name", keys::VIP))
+}
+
 impl World {
     pub(super) fn set_vip(&mut self, vip: Arc<Vip>) {
         let name = vip.meta.name.clone();
@@ -197,10 +202,7 @@ impl World {
     ) -> Requested {
         let refuse = |text: String| Err(Error::InvalidRequest(text));
         let Some(vip) = self.vips.objects.get(name) else {
-            return refuse(format!(
-                "annotation {}: Vip {name} does not exist; create it, or correct the name",
-                keys::VIP
-            ));
+            return Err(missing(name));
         };
         if !vip.spec.namespace.is_empty() && vip.spec.namespace != namespace {
             return refuse(format!(

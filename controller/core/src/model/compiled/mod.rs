@@ -345,4 +345,7 @@ pub(crate) struct Facts {
     /// Shared units that must exist for this one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) needs: Vec<Arc<SharedUnit>>,
+    /// The message of a reported problem whose cause is in another object. The webhook reads it.
+    #[serde(skip)]
+    pub(crate) inherited_problem: Option<Arc<str>>,
 }
