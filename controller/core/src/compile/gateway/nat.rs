@@ -17,6 +17,7 @@ use crate::compile::report::{self, Outcome, invalid, problem, text};
 use crate::compile::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
+use crate::model::links::Link;
 use crate::model::watched::{ConfigMap, NAT_SETTINGS, NAT_SWITCH, VpcNatGateway};
 
 /// The priority of the policies for `internalSubnets` and `internalCIDRs`.
@@ -38,7 +39,7 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcNatGateway, fact
     let active = preferred.first();
     let mut notes = Vec::new();
     let steered = steer(view, gateway, active, facts);
-    let outcome = generate(view, gateway, &object, active, &mut notes, facts)
+    let outcome = hold_while_used(view, gateway, facts).and(generate(view, gateway, &object, active, &mut notes, facts))
         .and(steered)
         .and(qos::of_gateway(view, gateway).map(drop))
         .and(super::check_nat_ready(view, gateway));
@@ -65,10 +66,20 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcNatGateway, fact
     let labels =
         [(keys::VPC, &*spec.vpc), (keys::SUBNET_LABEL, &*spec.subnet), (qos::LABEL, &*spec.qos_policy)];
     report::labels(facts, gateway, &labels);
-    report::finalizer(facts, gateway, false);
     report::status(facts, gateway, &outcome, status);
     report::degraded(facts, gateway, &outcome, &notes);
     sessions::condition(view, gateway, (&replicas, speaker.enabled), facts);
+}
+
+/// A deleted gateway keeps working until its last IptablesEIP is gone.
+fn hold_while_used(view: &dyn View, gateway: &VpcNatGateway, facts: &mut Facts) -> Outcome {
+    report::readable(view, &[Kind::IptablesEip])?;
+    let user = view.stores().linked_objects(Kind::IptablesEip, Link::Gateway(gateway.meta.name.clone())).next();
+    report::finalizer(facts, gateway, user.is_some());
+    match user.filter(|_| gateway.meta.deleting_at.is_some()) {
+        Some(user) => problem("InUse", format!("VpcNatGateway deletion is waiting for {}; delete it", user.reference())),
+        None => Ok(()),
+    }
 }
 
 fn steer(

@@ -115,6 +115,22 @@ fn rules_reach_the_gateways_configuration() {
 }
 
 #[test]
+fn a_deleted_gateway_works_until_its_last_eip_is_gone() {
+    let mut bench = tenant();
+    let gateway = nat_gateway(&mut bench);
+    start(&mut bench, &system(Kind::StatefulSet, "vpc-nat-gw-gw"), "vpc-nat-gw-gw-0", "n-1");
+    let eip = create(&mut bench, Kind::IptablesEip, "e", json!({ "natGwDp": "gw", "externalSubnet": "wan" }));
+    let before = config(&bench, "vpc-nat-gw-gw");
+    delete(&mut bench, &gateway);
+    restart(&mut bench, Families::V4);
+    assert_problem(&bench, &gateway, "InUse", "IptablesEIP e");
+    assert_ready(&bench, &eip);
+    assert_eq!(config(&bench, "vpc-nat-gw-gw"), before);
+    delete(&mut bench, &eip);
+    assert_eq!(bench.api.get(&gateway), None);
+}
+
+#[test]
 fn an_eip_of_another_subnet_has_its_own_prefix() {
     let mut bench = tenant();
     nat_gateway(&mut bench);
