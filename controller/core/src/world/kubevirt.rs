@@ -246,8 +246,8 @@ impl World {
             _ if !living.contains(&target.meta.name) => fixed(at.or(source)),
             "Failed" => fixed(at.or(source)),
             "Succeeded" => fixed(arrived()),
-            // The migration object is gone and the VM is on the target, so it succeeded.
-            _ if job.is_none() && at.as_ref() == Some(&to) => fixed(arrived()),
+            // The guest runs on the target. Its RARP does not cross a pod's NAT, and the phase may change much later.
+            _ if at.as_ref() == Some(&to) => fixed(arrived()),
             _ => match (source, arrived()) {
                 (Some(from), Some(to)) => Placement::Moving(from, to),
                 _ => Placement::Free,

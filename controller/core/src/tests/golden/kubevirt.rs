@@ -343,7 +343,8 @@ const STAGES: [Stage; 4] = [
     ("running", |bench| phase(bench, "Running"), ("n-1,n-2", "rarp", "n.1")),
 ];
 const SUCCESS: [Stage; 4] = [
-    ("arrived", arrive, ("n-1,n-2", "rarp", "n.2")),
+    // A guest behind NAT sends no RARP, so the port must not wait for one any longer.
+    ("arrived", arrive, ("n-2", "", "n.2")),
     ("succeeded", |bench| phase(bench, "Succeeded"), ("n-2", "", "n.2")),
     ("source ended", |bench| end(bench, "launcher-1", "Succeeded"), ("n-2", "", "n.2")),
     ("source deleted", |bench| bench.api.remove(&pod("launcher-1")), ("", "", "n.2")),
