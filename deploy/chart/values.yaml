@@ -235,6 +235,8 @@ webhook:
   enabled: false
   # The API server must reach this port on the controllers' nodes.
   port: 10662
+  # direct: the API server calls the leading controller's address. service: it calls a Service, as Konnectivity requires.
+  route: direct
   # any: warn about a missing reference, and about deleting an object that is in use. strict: refuse both.
   # Empty keeps what the cluster's webhook does, and selects any for a new one.
   ordering: ""

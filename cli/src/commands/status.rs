@@ -125,6 +125,7 @@ fn summarize(cluster: &Cluster, recipient: &Recipient) -> Result<Summary> {
         Err(error) => Line { name: "leader".into(), healthy: false, detail: format!("{error:#}") },
     });
     let controller = controller.unwrap_or_else(|_| json!({}));
+    components.extend(webhook(&controller["webhook"]));
     let place = match storage(cluster)?.as_deref() {
         Some("external") => "external, reached from",
         _ => "on",
@@ -258,6 +259,12 @@ fn leader(status: &Value) -> Line {
         problems.join("; ")
     };
     Line { name: "leader".to_owned(), healthy: problems.is_empty(), detail }
+}
+
+/// `None` if the webhook is off.
+fn webhook(status: &Value) -> Option<Line> {
+    let detail = status["detail"].as_str()?.to_owned();
+    Some(Line { name: "webhook".to_owned(), healthy: status["reachable"] != false, detail })
 }
 
 fn some_of(names: &[&str]) -> String {

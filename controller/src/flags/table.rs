@@ -173,6 +173,8 @@ flags! {
       "Sample ACLs and serve flow records. Defaults to env WEIR_FLOWS (Weir only)"),
     webhook_port: Text = (FEAT, "webhook-port", "", Active,
       "Serve the admission webhook on this port. Defaults to env WEIR_WEBHOOK_PORT (Weir only)"),
+    webhook_route: Text = (FEAT, "webhook-route", "", Active,
+      "How the API server reaches the webhook: direct, or service for Konnectivity. Defaults to env WEIR_WEBHOOK_ROUTE, or direct (Weir only)"),
     webhook_ordering: Text = (FEAT, "webhook-ordering", "", Active,
       "any warns about missing references and deletions of used objects, and strict refuses them. Defaults to env WEIR_WEBHOOK_ORDERING, or what the cluster has (Weir only)"),
     skip_conntrack_dst_cidrs: Text = (FEAT, "skip-conntrack-dst-cidrs", "", Active,

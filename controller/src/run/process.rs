@@ -28,6 +28,7 @@ use crate::kube::watch::{Outlet, Watches};
 use crate::kube::writer::Writer;
 use crate::ovn::{chassis, copp, northbound};
 use crate::questions::Questions;
+use crate::webhook::Probe;
 use crate::telemetry::metrics::{Metrics, Shared, Statuses};
 use controller_core::compile::Compile;
 use controller_core::model::datapath::Datapath;
@@ -148,7 +149,8 @@ pub async fn run_with_options(
     let (queries_out, queries) = mpsc::channel(64);
     let (ask, questions) = mpsc::channel(256);
     let ask = Questions(ask);
-    let view = Arc::new(Diagnostics {
+    let webhook_probe: Arc<OnceLock<Probe>> = Arc::default();
+let view = Arc::new(Diagnostics {
         started: Instant::now(),
         identity: identity.clone(),
         version: settings.core.version.to_string(),
@@ -157,7 +159,7 @@ pub async fn run_with_options(
         health: health.clone(),
         changes: changes.clone(),
         queries: queries_out,
-        questions: ask.clone(),
+        questions: ask.clone(),webhook_probe: webhook_probe.clone(),
     });
     let methods = diagnostics::module(view).map_err(|error| error.to_string())?;
     let diagnostics = tokio::spawn({
@@ -202,7 +204,7 @@ pub async fn run_with_options(
     }
     if !settings.standby {
         if let Some(webhook) = webhook {
-            crate::webhook::start(
+            let probe = crate::webhook::start(
                 webhook,
                 &api,
                 &settings.namespace,
@@ -211,6 +213,7 @@ pub async fn run_with_options(
                 stop.clone(),
             )
             .await?;
+let _ = webhook_probe.set(probe);
         }
         crate::flows::start(core_config.flows, &settings, &api, (authority.clone(), ask), &stop)?;
     }
@@ -332,6 +335,8 @@ struct Diagnostics {
     changes: Changes,
     queries: mpsc::Sender<Query>,
     questions: Questions,
+/// Set once the webhook has started.
+webhook_probe: Arc<OnceLock<Probe>>,
 }
 
 impl Diagnostics {
@@ -371,6 +376,10 @@ impl diagnostics::Source for Diagnostics {
     fn status(&self) -> BoxFuture<'_, Option<Value>> {
         Box::pin(async move {
             let core = self.query(Query::Status).await?;
+let webhook = match self.webhook_probe.get() {
+Some(probe) => probe.status().await,
+None => None,
+};
             let snapshot = self.health.shared.snapshot();
             let database = self.health.shared.database();
             Some(json!({
@@ -401,6 +410,7 @@ impl diagnostics::Source for Diagnostics {
                     "last_error": database.last_error,
                 },
                 "southbound": self.health.shared.southbound(),
+                "webhook": webhook,
                 "core": core,
             }))
         })

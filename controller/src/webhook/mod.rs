@@ -1,51 +1,75 @@
 //! The admission webhook: refuses bad objects, and keeps pods on the nodes that have their networks.
 //!
 //! Each controller listens with a certificate and a secret path of its own, and the leader registers itself. So the
-//! webhook needs no Secret, Service or proxy. Whatever goes wrong, a request is allowed.
+//! webhook needs no Secret, and by default no Service. Whatever goes wrong, a request is allowed.
 
 mod admit;
 mod affinity;
 mod references;
 mod registration;
 mod request;
+mod probe;
+mod route;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use axum::Router;
 use axum::routing::post;
+use serde_json::Value;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use self::admit::{Reviewer, admit};
 use self::registration::Registration;
+use self::route::Route;
+pub(crate) use self::probe::Probe;
 use crate::flags::options::Webhook;
-use crate::kube::client::Api;
+use crate::kube::client::{Api, ApiError};
 use crate::kube::leader_election::LeaderGuard;
 use crate::questions::Questions;
 
+/// The name of the ClusterRole, the Service and both configurations.
+const NAME: &str = "weir-webhook";
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Reads an object, which is `null` if it does not exist.
+async fn find(api: &Api, path: &str) -> Result<Value, ApiError> {
+    match api.get(path, TIMEOUT).await {
+        Err(error) if error.is_not_found() => Ok(Value::Null),
+        result => Ok(serde_json::from_slice(&result?).unwrap_or_default()),
+    }
+}
+
 pub(crate) async fn start(
-    Webhook { ip, port, strict: configured }: Webhook,
+    Webhook { ip, port, strict: configured, via_service }: Webhook,
     api: &Api,
     namespace: &str,
     leader: LeaderGuard,
     questions: Questions,
     stop: CancellationToken,
-) -> Result<(), String> {
+) -> Result<Probe, String> {
     let failed = |error| format!("failed to start the webhook on port {port}: {error}");
     let listener = TcpListener::bind(SocketAddr::new(ip, port)).await.map_err(failed)?;
     let address = listener.local_addr().map_err(failed)?;
-    let (tls, certificate) = secure::pinned_server_config(&ip.to_string()).map_err(failed)?;
     // Pods can reach the port, and must not learn about other namespaces from it.
     let path = format!("/{}", uuid::Uuid::new_v4());
-    let strict = Arc::new(AtomicBool::new(true));
+    let route = Arc::new(Route { address, path, namespace: namespace.into(), via_service });
+let (tls, certificate) = secure::pinned_server_config(&route.server_name()).map_err(failed)?;
+let strict = Arc::new(AtomicBool::new(true));
     let reviewer = Reviewer::new(api.clone(), questions, strict.clone());
-    let routes = Router::new().route(&path, post(admit)).with_state(Arc::new(reviewer));
+    let calls = Arc::new(AtomicU64::new(0));
+let probe = Probe { api: api.clone(), leader: leader.clone(), route: route.clone(), calls: calls.clone() };
+let handler = move |reviewer, body| {
+calls.fetch_add(1, Ordering::Relaxed);
+admit(reviewer, body)
+};
+let routes = Router::new().route(&route.path, post(handler)).with_state(Arc::new(reviewer));
     tokio::spawn(secure::serve(listener, tls, routes, Router::new(), stop.clone()));
-    let url = format!("https://{address}{path}");
     let registration =
-        Registration { api: api.clone(), namespace: namespace.into(), url, certificate, configured, strict };
+        Registration { api: api.clone(), route, certificate, configured, strict };
     tokio::spawn(stop.run_until_cancelled_owned(registration.keep(leader)));
-    Ok(())
+    Ok(probe)
 }

@@ -10,21 +10,19 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
+use super::route::Route;
+use super::{NAME, TIMEOUT, probe};
 use crate::kube::client::{Api, ApiError};
 use crate::kube::leader_election::LeaderGuard;
 
-/// Of the ClusterRole and both configurations.
-const NAME: &str = "weir-webhook";
 /// The annotation of the configurations that records `--webhook-ordering`.
 const ORDERING: &str = "weir.kubeovn.io/ordering";
-const TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a leader checks that it is still registered.
 const CHECK: Duration = Duration::from_secs(30);
 
 pub(super) struct Registration {
     pub(super) api: Api,
-    pub(super) namespace: String,
-    pub(super) url: String,
+    pub(super) route: Arc<Route>,
     pub(super) certificate: String,
     /// Whether `--webhook-ordering` asks for a strict order.
     pub(super) configured: Option<bool>,
@@ -67,17 +65,15 @@ impl Registration {
         let owners = json!([{
             "apiVersion": role["apiVersion"], "kind": role["kind"], "name": NAME, "uid": role["metadata"]["uid"],
         }]);
-        let mut chosen = self.configured;
+        self.route.reconcile(&self.api, &owners).await?;
+let mut chosen = self.configured;
         for (kind, webhooks) in self.configurations() {
             let path = format!("/apis/admissionregistration.k8s.io/v1/{}s/{NAME}", kind.to_lowercase());
-            let stored = match self.get(&path).await {
-                Err(error) if error.is_not_found() => Value::Null,
-                result => result?,
-            };
-            let strict = *chosen.get_or_insert(was_strict(&stored));
+            let stored = super::find(&self.api, &path).await?;
+let strict = *chosen.get_or_insert(was_strict(&stored));
             self.strict.store(strict, Ordering::Relaxed);
             let annotations = json!({ ORDERING: if strict { "strict" } else { "any" } });
-            if stored["webhooks"][0]["clientConfig"]["url"] != self.url
+            if stored["webhooks"][0]["clientConfig"] != self.client_config()
                 || stored["metadata"]["ownerReferences"] != owners
             {
                 let body = json!({
@@ -95,7 +91,7 @@ impl Registration {
 
     fn configurations(&self) -> [(&'static str, Value); 2] {
         let write = ["CREATE", "UPDATE"];
-        let namespace = &self.namespace;
+        let namespace = &self.route.namespace;
         // Weir's and Kubernetes' own controllers, which must be able to finish what users have started.
         let by_user = format!(
             "!request.userInfo.username.startsWith('system:serviceaccount:{namespace}:ovn') && \
@@ -112,7 +108,7 @@ impl Registration {
                          .spec.template.?metadata.?annotations.orValue({}).exists(key, key.contains('.kubernetes.io/'))";
         let services = [rule("", &["services"], &write)];
         let validating = json!([
-            self.webhook("objects", &objects, &by_user),
+            self.webhook("objects", &objects, &format!("({by_user}) || request.name == '{}'", probe::OBJECT)),
             self.webhook("workloads", &workloads, &format!("{annotated} && {by_user}")),
             self.webhook("services", &services, &format!("object.spec.type == 'LoadBalancer' && {by_user}")),
         ]);
@@ -121,13 +117,19 @@ impl Registration {
         [("ValidatingWebhookConfiguration", validating), ("MutatingWebhookConfiguration", mutating)]
     }
 
+fn client_config(&self) -> Value {
+let mut config = self.route.client_config();
+config["caBundle"] = json!(ByteString(self.certificate.clone().into()));
+config
+}
+
     fn webhook(&self, name: &str, rules: &[Value], condition: &str) -> Value {
         let exempt = json!({
-            "key": "kubernetes.io/metadata.name", "operator": "NotIn", "values": [self.namespace, "kube-system"],
+            "key": "kubernetes.io/metadata.name", "operator": "NotIn", "values": [self.route.namespace, "kube-system"],
         });
         json!({
             "name": format!("{name}.weir.kubeovn.io"),
-            "clientConfig": { "url": self.url, "caBundle": ByteString(self.certificate.clone().into()) },
+            "clientConfig": self.client_config(),
             "rules": rules,
             "matchConditions": [{ "name": "concerns-weir", "expression": condition }],
             "namespaceSelector": { "matchExpressions": [exempt] },

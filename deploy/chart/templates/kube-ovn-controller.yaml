@@ -241,6 +241,9 @@ spec:
             {{- end }}
             {{- with .Values.webhook }}{{ if .enabled }}
             - {name: WEIR_WEBHOOK_PORT, value: "{{ or .port 10662 }}"}
+            {{- with .route }}
+            - {name: WEIR_WEBHOOK_ROUTE, value: {{ quote . }}}
+            {{- end }}
             {{- with .ordering }}
             - {name: WEIR_WEBHOOK_ORDERING, value: {{ quote . }}}
             {{- end }}

@@ -1,7 +1,7 @@
 //! The admission webhook, and where the pods of an underlay subnet run with and without it.
 
 use anyhow::{Result, bail, ensure};
-use e2e::cluster::Cluster;
+use e2e::cluster::{Cluster, SYSTEM};
 use e2e::load_balancer::expect_warning;
 use e2e::manifest::Manifest;
 use e2e::servers::eventually;
@@ -129,6 +129,61 @@ fn it_refuses_new_problems_places_pods_and_fails_open(cluster: &Cluster) -> Resu
             "name",
         ])?;
         ensure!(left.is_empty(), "{left}");
+        Ok(())
+    })
+}
+
+fn expect_status(cluster: &Cluster, mark: &str, words: &str) -> Result<()> {
+    eventually("the webhook's line in the status", || {
+        let status = cluster.kubectl(&["ko", "status"])?;
+        ensure!(status.lines().any(|line| line.trim().starts_with(mark) && line.contains(words)), "{status}");
+        Ok(())
+    })
+}
+
+/// Closes the webhook's port on all nodes until it is dropped.
+struct ClosedPort<'a>(&'a Cluster);
+
+impl ClosedPort<'_> {
+    fn iptables(&self, action: &str) -> Result<()> {
+        let command = format!("iptables -t raw {action} PREROUTING -p tcp --dport 10662 -j DROP");
+        self.0.nodes()?.iter().try_for_each(|node| self.0.sh(node, &command).map(drop))
+    }
+}
+
+impl Drop for ClosedPort<'_> {
+    fn drop(&mut self) {
+        let _ = self.iptables("-D");
+    }
+}
+
+#[apply(cluster_test)]
+fn through_a_service_when_the_status_reports_it_unreachable(cluster: &Cluster) -> Result<()> {
+    let overlapping = example::read("refused.yaml", cluster.lab.plan.family)?;
+    let direct = Values::set(cluster, &["webhook.enabled=true"])?;
+    expect_status(cluster, "ok", "the API server reaches")?;
+    let closed = ClosedPort(cluster);
+    closed.iptables("-I")?;
+    expect_status(cluster, "FAILED", "webhook.route=service")?;
+    drop(closed);
+
+    let via_service = Values::set(cluster, &["webhook.enabled=true", "webhook.route=service"])?;
+    eventually("the webhook to refuse", || refusal(cluster, "apply", &overlapping))?;
+    let kinds = "validatingwebhookconfigurations,mutatingwebhookconfigurations";
+    let urls = cluster.kubectl(&["get", kinds, "-o", "jsonpath={..clientConfig.url}"])?;
+    ensure!(urls.is_empty(), "{urls}");
+    // A new leader replaces its predecessor's endpoint.
+    cluster.scale_controller(0)?;
+    let former = r#"[{"op": "replace", "path": "/subsets/0/ports/0/port", "value": 1}]"#;
+    cluster.kubectl(&["-n", SYSTEM, "patch", "endpoints/weir-webhook", "--type=json", "-p", former])?;
+    cluster.scale_controller(1)?;
+    expect_status(cluster, "ok", "the API server reaches")?;
+    refusal(cluster, "apply", &overlapping)?;
+
+    drop((via_service, direct));
+    eventually("the Service to go", || {
+        let left = cluster.kubectl(&["-n", SYSTEM, "get", "services,endpoints", "-o", "name"])?;
+        ensure!(!left.contains("weir-webhook"), "{left}");
         Ok(())
     })
 }
