@@ -62,6 +62,19 @@ RUN set -eu; \
     rm -rf /var/lib/apt/lists/* /var/cache/apt/archives/*.deb /etc/openvswitch/* /var/lib/openvswitch/* /var/lib/ovn/*; \
     mkdir -p /kube-ovn /etc/ovn /run/ovn /run/openvswitch /run/kube-ovn
 
+# - The IPsec monitor lets strongSwan choose its address by routing, but OVN sends from each tunnel's local_ip.
+# - The AppArmor profiles of a host's own strongSwan attach by resolved path, also in a privileged container, and permit
+#   neither Weir's configuration nor its socket.
+RUN set -eu; \
+    monitor=/usr/share/openvswitch/scripts/ovs-monitor-ipsec; \
+    sed -i 's/^    left=%any$/    left=$local_ip/' "$monitor"; \
+    if grep 'left=%any' "$monitor"; then exit 1; fi; \
+    mkdir -p /usr/libexec/weir; \
+    for program in charon stroke; do \
+        mv "/usr/lib/ipsec/$program" /usr/libexec/weir/; \
+        ln -s "/usr/libexec/weir/$program" /usr/lib/ipsec/; \
+    done
+
 COPY deploy/scripts/ /kube-ovn/
 
 RUN set -eu; \

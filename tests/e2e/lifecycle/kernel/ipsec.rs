@@ -99,6 +99,28 @@ impl Stage<'_> {
         api::apply(&self.cluster.lab, &secret.to_string())
     }
 
+    /// Gives n2 a second address, and makes that the source of its route to n1. Tunnels keep using the first.
+    fn add_preferred_address(&self) -> Result<()> {
+        let lab = &self.cluster.lab;
+        let node = lab.node("n2")?;
+        let own = probe::node_address(lab, &node, true);
+        let peer = probe::node_address(lab, &lab.node("n1")?, true);
+        let script = format!(
+            "own={own}; second=${{own%.*}}.222; set -- $(ip -o address show to $own)
+            ip address replace $second/32 dev $2 && ip route replace {peer} dev $2 src $second"
+        );
+        self.cluster.sh(&node, &script).map(drop)
+    }
+
+    /// The image has the profiles that a Debian host would load.
+    fn no_host_profile_attaches(&self) -> Result<()> {
+        let run = |script| probe::in_workload(&self.cluster.lab, "ovn-ipsec", Some("n1"), &["sh", "-ec", script]);
+        let profiles = run("grep -h '{$' /etc/apparmor.d/usr.lib.ipsec.*")?;
+        let programs = run("readlink -e /proc/$(cat /run/charon.pid)/exe /usr/lib/ipsec/stroke")?;
+        ensure!(programs.lines().all(|path| !profiles.contains(path)), "{programs}\n{profiles}");
+        Ok(())
+    }
+
     fn turn_on(&self) -> Result<String> {
         let clear = self.capture(|| self.exchange())?;
         ensure!(clear.esp == 0 && clear.others.iter().any(|line| line.contains("Geneve")), "{clear:?}");
@@ -232,7 +254,9 @@ fn nothing_crosses_in_clear_text() -> Result<()> {
         let [a, b] = start(&namespace, [("a", "n1", json!({})), ("b", "n2", json!({}))])?;
         let (stage, restarts) = (Stage { cluster, a, b }, cluster.restarts()?);
         step("a CA as Kube-OVN makes it", || stage.create_ca())?;
+        step("a second address on n2", || stage.add_preferred_address())?;
         let issuer = step("turn encryption on", || stage.turn_on())?;
+        step("the paths of AppArmor profiles", || stage.no_host_profile_attaches())?;
         step("clear text from outside", || stage.clear_text_is_dropped())?;
         step("rotate the CA", || stage.rotate(&issuer))?;
         step("restart the IKE daemon", || stage.restart())?;
