@@ -12,6 +12,11 @@ if [[ $setting == */* ]]; then
   cd "$setting" || fail "no such folder"
   compgen -G 'ovn-common_*.deb' >/dev/null || { compgen -G 'ovn[-_]*.tar*' && compgen -G 'o*vs*[-_]*.tar*'; } >/dev/null ||
     fail "the folder needs OVN's .deb files, or the source archives ovn-*.tar.gz and ovs-*.tar.gz"
+  if compgen -G '*.deb' >/dev/null; then
+    for package in ovn-{common,central,host,ic,ic-db}; do
+      compgen -G "${package}_*.deb" >/dev/null || fail "the folder lacks the package $package, which the image needs"
+    done
+  fi
   pwd
   exit
 fi

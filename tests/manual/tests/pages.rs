@@ -32,3 +32,29 @@ fn every_event_reason_of_the_controller_is_listed() {
     let missing: Vec<_> = reasons.filter(|reason| !page.contains(&format!("`{reason}`"))).collect();
     assert!(missing.is_empty(), "{missing:?}");
 }
+
+#[test]
+fn getting_started_names_the_rust_version() {
+    let manifest = read("Cargo.toml");
+    let version = manifest.lines().find_map(|line| line.strip_prefix("rust-version = ")).unwrap();
+    assert!(read("docs/start/getting-started.md").contains(&format!("Rust {}", version.trim_matches('"'))));
+}
+
+#[test]
+fn an_ovn_folder_needs_every_package_that_it_replaces() {
+    let dockerfile = read("deploy/ovn.Dockerfile");
+    let purged = dockerfile.lines().find_map(|line| line.trim().strip_prefix("dpkg --purge ")).unwrap();
+    let packages = Vec::from_iter(purged.split(';').next().unwrap().split(' '));
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("ovn-folder");
+    let file = |package: &str| folder.join(format!("{package}_1_all.deb"));
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/ovn.sh");
+    let is_accepted = || Command::new(script).arg(&folder).output().unwrap().status.success();
+    std::fs::create_dir_all(&folder).unwrap();
+    for missing in &packages {
+        assert!(read("docs/start/install.md").contains(&format!("`{missing}`")), "{missing}");
+        packages.iter().for_each(|package| std::fs::write(file(package), "").unwrap());
+        assert!(is_accepted());
+        std::fs::remove_file(file(missing)).unwrap();
+        assert!(!is_accepted(), "{missing}");
+    }
+}
