@@ -29,8 +29,8 @@ pub(crate) struct Webhook {
     pub(crate) port: u16,
     /// Whether objects must be applied in order. `None` keeps what the cluster has.
     pub(crate) strict: Option<bool>,
-/// Whether it is registered by a Service instead of a URL.
-pub(crate) via_service: bool,
+    /// Whether it is registered by a Service instead of a URL.
+    pub(crate) via_service: bool,
 }
 
 impl Webhook {
@@ -49,11 +49,17 @@ impl Webhook {
             }
         };
         let via_service = match &*env(WEBHOOK_ROUTE).unwrap_or_default().to_lowercase() {
-"" | "direct" => false,
-"service" => true,
-other => return Err(invalid("--webhook-route", format!("`{other}` is unknown"), "use direct or service")),
-};
-let Some(port) = env(WEBHOOK_PORT).filter(|text| !text.is_empty()) else { return Ok(None) };
+            "" | "direct" => false,
+            "service" => true,
+            other => {
+                return Err(invalid(
+                    "--webhook-route",
+                    format!("`{other}` is unknown"),
+                    "use direct or service",
+                ));
+            }
+        };
+        let Some(port) = env(WEBHOOK_PORT).filter(|text| !text.is_empty()) else { return Ok(None) };
         let port = port
             .parse()
             .map_err(|_| invalid("--webhook-port", format!("`{port}` is not a port"), "give a number"))?;
@@ -75,7 +81,7 @@ impl Flags {
             super::config::TYPE => &values.datapath_type,
             super::config::MTU => &values.overlay_mtu,
             WEBHOOK_ROUTE => &values.webhook_route,
-WEBHOOK_PORT => &values.webhook_port,
+            WEBHOOK_PORT => &values.webhook_port,
             WEBHOOK_ORDERING => &values.webhook_ordering,
             "WEIR_TLS_DIRECTORY" => &values.tls_directory,
             "WEIR_LOG" => &values.log_filter,
@@ -115,6 +121,6 @@ mod tests {
         let line = "x --enable-flow-records=false --overlay-mtu=1300 --webhook-port=2 --webhook-ordering=Any";
         assert_eq!(read(line), Some((false, 1300, 2, Some(false))));
         assert_eq!(read("x --webhook-ordering=loose"), None);
-assert_eq!(read("x --webhook-route=tunnel"), None);
+        assert_eq!(read("x --webhook-route=tunnel"), None);
     }
 }

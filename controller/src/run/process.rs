@@ -28,8 +28,8 @@ use crate::kube::watch::{Outlet, Watches};
 use crate::kube::writer::Writer;
 use crate::ovn::{chassis, copp, northbound};
 use crate::questions::Questions;
-use crate::webhook::Probe;
 use crate::telemetry::metrics::{Metrics, Shared, Statuses};
+use crate::webhook::Probe;
 use controller_core::compile::Compile;
 use controller_core::model::datapath::Datapath;
 use controller_core::model::facts::ObjectRef;
@@ -150,7 +150,7 @@ pub async fn run_with_options(
     let (ask, questions) = mpsc::channel(256);
     let ask = Questions(ask);
     let webhook_probe: Arc<OnceLock<Probe>> = Arc::default();
-let view = Arc::new(Diagnostics {
+    let view = Arc::new(Diagnostics {
         started: Instant::now(),
         identity: identity.clone(),
         version: settings.core.version.to_string(),
@@ -159,7 +159,8 @@ let view = Arc::new(Diagnostics {
         health: health.clone(),
         changes: changes.clone(),
         queries: queries_out,
-        questions: ask.clone(),webhook_probe: webhook_probe.clone(),
+        questions: ask.clone(),
+        webhook_probe: webhook_probe.clone(),
     });
     let methods = diagnostics::module(view).map_err(|error| error.to_string())?;
     let diagnostics = tokio::spawn({
@@ -213,7 +214,7 @@ let view = Arc::new(Diagnostics {
                 stop.clone(),
             )
             .await?;
-let _ = webhook_probe.set(probe);
+            let _ = webhook_probe.set(probe);
         }
         crate::flows::start(core_config.flows, &settings, &api, (authority.clone(), ask), &stop)?;
     }
@@ -335,8 +336,8 @@ struct Diagnostics {
     changes: Changes,
     queries: mpsc::Sender<Query>,
     questions: Questions,
-/// Set once the webhook has started.
-webhook_probe: Arc<OnceLock<Probe>>,
+    /// Set once the webhook has started.
+    webhook_probe: Arc<OnceLock<Probe>>,
 }
 
 impl Diagnostics {
@@ -376,10 +377,10 @@ impl diagnostics::Source for Diagnostics {
     fn status(&self) -> BoxFuture<'_, Option<Value>> {
         Box::pin(async move {
             let core = self.query(Query::Status).await?;
-let webhook = match self.webhook_probe.get() {
-Some(probe) => probe.status().await,
-None => None,
-};
+            let webhook = match self.webhook_probe.get() {
+                Some(probe) => probe.status().await,
+                None => None,
+            };
             let snapshot = self.health.shared.snapshot();
             let database = self.health.shared.database();
             Some(json!({

@@ -5,10 +5,10 @@
 
 mod admit;
 mod affinity;
+mod probe;
 mod references;
 mod registration;
 mod request;
-mod probe;
 mod route;
 
 use std::net::SocketAddr;
@@ -23,9 +23,9 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use self::admit::{Reviewer, admit};
+pub(crate) use self::probe::Probe;
 use self::registration::Registration;
 use self::route::Route;
-pub(crate) use self::probe::Probe;
 use crate::flags::options::Webhook;
 use crate::kube::client::{Api, ApiError};
 use crate::kube::leader_election::LeaderGuard;
@@ -57,19 +57,19 @@ pub(crate) async fn start(
     // Pods can reach the port, and must not learn about other namespaces from it.
     let path = format!("/{}", uuid::Uuid::new_v4());
     let route = Arc::new(Route { address, path, namespace: namespace.into(), via_service });
-let (tls, certificate) = secure::pinned_server_config(&route.server_name()).map_err(failed)?;
-let strict = Arc::new(AtomicBool::new(true));
+    let (tls, certificate) = secure::pinned_server_config(&route.server_name()).map_err(failed)?;
+    let strict = Arc::new(AtomicBool::new(true));
     let reviewer = Reviewer::new(api.clone(), questions, strict.clone());
     let calls = Arc::new(AtomicU64::new(0));
-let probe = Probe { api: api.clone(), leader: leader.clone(), route: route.clone(), calls: calls.clone() };
-let handler = move |reviewer, body| {
-calls.fetch_add(1, Ordering::Relaxed);
-admit(reviewer, body)
-};
-let routes = Router::new().route(&route.path, post(handler)).with_state(Arc::new(reviewer));
+    let probe =
+        Probe { api: api.clone(), leader: leader.clone(), route: route.clone(), calls: calls.clone() };
+    let handler = move |reviewer, body| {
+        calls.fetch_add(1, Ordering::Relaxed);
+        admit(reviewer, body)
+    };
+    let routes = Router::new().route(&route.path, post(handler)).with_state(Arc::new(reviewer));
     tokio::spawn(secure::serve(listener, tls, routes, Router::new(), stop.clone()));
-    let registration =
-        Registration { api: api.clone(), route, certificate, configured, strict };
+    let registration = Registration { api: api.clone(), route, certificate, configured, strict };
     tokio::spawn(stop.run_until_cancelled_owned(registration.keep(leader)));
     Ok(probe)
 }

@@ -29,10 +29,13 @@ impl Probe {
         }
         let before = self.calls.load(Ordering::Relaxed);
         let vpc = json!({ "apiVersion": crds::API_VERSION, "kind": "Vpc", "metadata": { "name": OBJECT }, "spec": {} });
-        let result = self.api.create(&format!("/apis/{}/vpcs?dryRun=All", crds::API_VERSION), &vpc, TIMEOUT).await;
+        let result =
+            self.api.create(&format!("/apis/{}/vpcs?dryRun=All", crds::API_VERSION), &vpc, TIMEOUT).await;
         let address = self.route.address;
         let (reachable, detail) = match result {
-            _ if self.calls.load(Ordering::Relaxed) != before => (Some(true), format!("the API server reaches {address}")),
+            _ if self.calls.load(Ordering::Relaxed) != before => {
+                (Some(true), format!("the API server reaches {address}"))
+            }
             Err(error) => (None, format!("not checked, because a dry run failed: {error}")),
             Ok(_) => {
                 let remedy = if self.route.via_service {

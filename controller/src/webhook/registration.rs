@@ -66,11 +66,11 @@ impl Registration {
             "apiVersion": role["apiVersion"], "kind": role["kind"], "name": NAME, "uid": role["metadata"]["uid"],
         }]);
         self.route.reconcile(&self.api, &owners).await?;
-let mut chosen = self.configured;
+        let mut chosen = self.configured;
         for (kind, webhooks) in self.configurations() {
             let path = format!("/apis/admissionregistration.k8s.io/v1/{}s/{NAME}", kind.to_lowercase());
             let stored = super::find(&self.api, &path).await?;
-let strict = *chosen.get_or_insert(was_strict(&stored));
+            let strict = *chosen.get_or_insert(was_strict(&stored));
             self.strict.store(strict, Ordering::Relaxed);
             let annotations = json!({ ORDERING: if strict { "strict" } else { "any" } });
             if stored["webhooks"][0]["clientConfig"] != self.client_config()
@@ -117,11 +117,11 @@ let strict = *chosen.get_or_insert(was_strict(&stored));
         [("ValidatingWebhookConfiguration", validating), ("MutatingWebhookConfiguration", mutating)]
     }
 
-fn client_config(&self) -> Value {
-let mut config = self.route.client_config();
-config["caBundle"] = json!(ByteString(self.certificate.clone().into()));
-config
-}
+    fn client_config(&self) -> Value {
+        let mut config = self.route.client_config();
+        config["caBundle"] = json!(ByteString(self.certificate.clone().into()));
+        config
+    }
 
     fn webhook(&self, name: &str, rules: &[Value], condition: &str) -> Value {
         let exempt = json!({

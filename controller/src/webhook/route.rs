@@ -19,7 +19,11 @@ pub(super) struct Route {
 impl Route {
     /// The name that the API server expects in the certificate.
     pub(super) fn server_name(&self) -> String {
-        if self.via_service { format!("{NAME}.{}.svc", self.namespace) } else { self.address.ip().to_string() }
+        if self.via_service {
+            format!("{NAME}.{}.svc", self.namespace)
+        } else {
+            self.address.ip().to_string()
+        }
     }
 
     /// A webhook's `clientConfig`, without the certificate.
@@ -37,8 +41,11 @@ impl Route {
         let family = if self.address.is_ipv4() { "IPv4" } else { "IPv6" };
         let port = |number: u16| json!([{ "name": "https", "port": number, "protocol": "TCP" }]);
         let spec = json!({ "ipFamilies": [family], "ports": port(SERVICE_PORT) });
-        let subsets = json!([{ "addresses": [{ "ip": self.address.ip() }], "ports": port(self.address.port()) }]);
-        for (plural, kind, field, content) in [("services", "Service", "spec", spec), ("endpoints", "Endpoints", "subsets", subsets)] {
+        let subsets =
+            json!([{ "addresses": [{ "ip": self.address.ip() }], "ports": port(self.address.port()) }]);
+        for (plural, kind, field, content) in
+            [("services", "Service", "spec", spec), ("endpoints", "Endpoints", "subsets", subsets)]
+        {
             let path = format!("/api/v1/namespaces/{}/{plural}/{NAME}", self.namespace);
             let stored = super::find(api, &path).await?;
             let metadata = json!({ "name": NAME, "ownerReferences": owners });

@@ -293,7 +293,11 @@ impl<'a> Switch<'a> {
 
     /// Kube-OVN, or its older releases, set no finalizer on these kinds, and so would never remove one.
     fn remove_finalizers(&self) -> Result<()> {
-        for object in self.api.cluster.export(&["provider-networks.kubeovn.io,vlans.kubeovn.io,vpc-nat-gateways.kubeovn.io"])? {
+        for object in self
+            .api
+            .cluster
+            .export(&["provider-networks.kubeovn.io,vlans.kubeovn.io,vpc-nat-gateways.kubeovn.io"])?
+        {
             let Some(index) = items(&object["metadata"]["finalizers"]).iter().position(|f| f == FINALIZER)
             else {
                 continue;

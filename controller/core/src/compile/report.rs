@@ -65,7 +65,8 @@ pub(super) fn found<T>(object: Option<T>, kind: &str, name: &str) -> Outcome<T> 
 pub(super) fn subnet(view: &dyn View, name: &str) -> Outcome<Arc<SubnetView>> {
     let subnet = found(view.subnet(name), "Subnet", name)?;
     match &subnet.invalid {
-        Some((_, message)) => invalid(format!("Subnet {name} cannot be used: {message}")).map_err(|problem| Problem { inherited: true, ..problem }),
+        Some((_, message)) => invalid(format!("Subnet {name} cannot be used: {message}"))
+            .map_err(|problem| Problem { inherited: true, ..problem }),
         None => Ok(subnet),
     }
 }

@@ -138,8 +138,8 @@ fn pod_objections(world: &World, pod: &Pod) -> Vec<Finding> {
             }
             RequestState::Refuse(error) => {
                 let vip = pod.meta.annotations.get(keys::VIP);
-let awaits_vip = vip.is_some_and(|name| error == vips::missing(name.trim()));
-found.push(if awaits_vip { OutOfOrder.of(error) } else { finding(&error) });
+                let awaits_vip = vip.is_some_and(|name| error == vips::missing(name.trim()));
+                found.push(if awaits_vip { OutOfOrder.of(error) } else { finding(&error) });
                 continue;
             }
             RequestState::Wait => continue,

@@ -98,7 +98,10 @@ impl Vips {
 
 /// The error of a pod that names a Vip which does not exist.
 pub(super) fn missing(name: &str) -> Error {
-    Error::InvalidRequest(format!("annotation {}: Vip {name} does not exist; create it, or correct the name", keys::VIP))
+    Error::InvalidRequest(format!(
+        "annotation {}: Vip {name} does not exist; create it, or correct the name",
+        keys::VIP
+    ))
 }
 
 impl World {

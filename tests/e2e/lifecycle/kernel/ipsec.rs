@@ -114,7 +114,8 @@ impl Stage<'_> {
 
     /// The image has the profiles that a Debian host would load.
     fn no_host_profile_attaches(&self) -> Result<()> {
-        let run = |script| probe::in_workload(&self.cluster.lab, "ovn-ipsec", Some("n1"), &["sh", "-ec", script]);
+        let run =
+            |script| probe::in_workload(&self.cluster.lab, "ovn-ipsec", Some("n1"), &["sh", "-ec", script]);
         let profiles = run("grep -h '{$' /etc/apparmor.d/usr.lib.ipsec.*")?;
         let programs = run("readlink -e /proc/$(cat /run/charon.pid)/exe /usr/lib/ipsec/stroke")?;
         ensure!(programs.lines().all(|path| !profiles.contains(path)), "{programs}\n{profiles}");

@@ -39,7 +39,8 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcNatGateway, fact
     let active = preferred.first();
     let mut notes = Vec::new();
     let steered = steer(view, gateway, active, facts);
-    let outcome = hold_while_used(view, gateway, facts).and(generate(view, gateway, &object, active, &mut notes, facts))
+    let outcome = hold_while_used(view, gateway, facts)
+        .and(generate(view, gateway, &object, active, &mut notes, facts))
         .and(steered)
         .and(qos::of_gateway(view, gateway).map(drop))
         .and(super::check_nat_ready(view, gateway));
@@ -74,10 +75,13 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcNatGateway, fact
 /// A deleted gateway keeps working until its last IptablesEIP is gone.
 fn hold_while_used(view: &dyn View, gateway: &VpcNatGateway, facts: &mut Facts) -> Outcome {
     report::readable(view, &[Kind::IptablesEip])?;
-    let user = view.stores().linked_objects(Kind::IptablesEip, Link::Gateway(gateway.meta.name.clone())).next();
+    let user =
+        view.stores().linked_objects(Kind::IptablesEip, Link::Gateway(gateway.meta.name.clone())).next();
     report::finalizer(facts, gateway, user.is_some());
     match user.filter(|_| gateway.meta.deleting_at.is_some()) {
-        Some(user) => problem("InUse", format!("VpcNatGateway deletion is waiting for {}; delete it", user.reference())),
+        Some(user) => {
+            problem("InUse", format!("VpcNatGateway deletion is waiting for {}; delete it", user.reference()))
+        }
         None => Ok(()),
     }
 }

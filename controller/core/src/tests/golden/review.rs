@@ -131,15 +131,23 @@ fn in_any_order_a_missing_reference_is_a_warning(
 #[rstest]
 #[case(Kind::Pod, json!({ "ip_address": "it does not exist" }), json!({}))]
 #[case(Kind::EVPN_CONF, json!({}), json!({ "vni": 7, "routeTargets": ["it does not exist"] }))]
-fn the_text_of_an_invalid_value_does_not_excuse_it(#[case] kind: Kind, #[case] annotations: Value, #[case] spec: Value) {
-    let review = cluster_with_pod().core().review_in_any_order(None, Some(&new(kind, annotations, spec).into()));
+fn the_text_of_an_invalid_value_does_not_excuse_it(
+    #[case] kind: Kind,
+    #[case] annotations: Value,
+    #[case] spec: Value,
+) {
+    let review =
+        cluster_with_pod().core().review_in_any_order(None, Some(&new(kind, annotations, spec).into()));
     assert_eq!(review.refusals.len(), 1, "{review:?}");
 }
 
 #[test]
 fn a_subnet_that_waits_for_its_vpc_is_refused_only_in_strict_order() {
     let mut bench = cluster_with_pod();
-    bench.api.create(&subnet("early"), json!({ "spec": { "cidrBlock": "10.60.0.0/24", "vpc": "later" } })).unwrap();
+    bench
+        .api
+        .create(&subnet("early"), json!({ "spec": { "cidrBlock": "10.60.0.0/24", "vpc": "later" } }))
+        .unwrap();
     bench.settle();
     let spec = json!({ "vpc": "ovn-cluster", "subnet": "early", "lanIp": "10.60.0.9" });
     let gateway = new(Kind::VpcNatGateway, json!({}), spec).into();
