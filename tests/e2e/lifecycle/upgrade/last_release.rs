@@ -4,7 +4,7 @@ use e2e::databases::ko;
 
 use super::*;
 
-const LAST: &str = "3d508cd";
+const LAST: &str = "787f35fb";
 
 fn install_last(cluster: &Cluster, release: &Release) -> Result<()> {
     let (lab, options) = (&cluster.lab, Options::default());
@@ -13,6 +13,8 @@ fn install_last(cluster: &Cluster, release: &Release) -> Result<()> {
     let mut helm = install::helm_command(lab)?;
     // Its schema lacks the lab's newer values.
     helm.args(["install", RELEASE, "--skip-schema-validation", &format!("--set-string=image.tag={LAST}")]);
+    // A cluster that began with an earlier release has none, and switches to them later.
+    helm.arg("--set=tls.nodeCertificates=false");
     capture(helm.arg(release.chart()).arg("--values").arg(install::values_file(lab, &options)?))?;
     install::apply_dns(lab)?;
     install::wait_ready(lab)
