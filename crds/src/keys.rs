@@ -249,6 +249,12 @@ keys! {
     BGP_NODES = "bgp_nodes";
     /// Node: the subnets in which it can answer ARP for Services, and with `!` those in which it cannot.
     LOAD_BALANCER_SUBNETS = "load_balancer_subnets";
+    /// A Service's Vip: the nodes that check whether another host has its addresses, until the Service has them.
+    LAYER2_PROBERS = "layer2_probers";
+    /// Node: the results of those checks, as `ADDRESS` if it is free and `ADDRESS=MAC` if a host has it.
+    LOAD_BALANCER_PROBES = "load_balancer_probes";
+    /// Node: the nodes in whose place it answers ARP for Services.
+    LOAD_BALANCER_REPLACES = "load_balancer_replaces";
     /// Generated cluster-scoped object: `KIND/NAMESPACE/NAME/UID` of its namespaced owner.
     GENERATED_FOR = "generated-for";
     /// Policy, or a Namespace for its NetworkPolicies: `true` reports what it would deny, and denies nothing.

@@ -6,7 +6,7 @@ mod bgp;
 mod common;
 mod dns;
 mod egress_gateway;
-mod host_firewall;
+pub(crate) mod host_firewall;
 mod ip;
 mod ippool;
 mod iptables_nat;

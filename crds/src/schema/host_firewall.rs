@@ -5,13 +5,25 @@ use crate::object::Kind;
 
 pub(super) fn definition() -> Definition {
     let number = || int32().at_least(1).at_most(65_535);
+    let names = crate::kinds::host_firewall::PROTOCOLS.map(|(name, _)| name);
+    let choices = format!("{}, or the number of an IP protocol in quotes", names.join(", "));
+    let protocol = text().keywords(&names).max_length(24).shaped(
+        &format!("(?i){}|[1-9][0-9]?|1[0-9][0-9]|2[0-4][0-9]|25[0-5]", names.join("|")),
+        &format!("must be one of: {choices}"),
+    );
     let port = object([
-        ("protocol", text().only_keywords(&["TCP", "UDP", "SCTP"]).default("TCP").about("TCP, UDP or SCTP.")),
-        ("port", number().about("The port, or the first of a range.")),
+        ("protocol", protocol.default("TCP").about(&format!("{choices}."))),
+        ("port", number().about("The port, or the first of a range. Only TCP, UDP and SCTP have one.")),
         ("endPort", number().about("The last port of the range.")),
     ])
-    .required(&["port"])
-    .rule("!has(self.endPort) || self.endPort >= self.port", "endPort must not be below port");
+    .rule(
+        "has(self.port) == self.protocol.matches('(?i)^[[:space:],]*(tcp|udp|sctp|6|17|132)?[[:space:],]*$')",
+        "port is required for TCP, UDP and SCTP, and not allowed for other protocols",
+    )
+    .rule(
+        "!has(self.endPort) || has(self.port) && self.endPort >= self.port",
+        "endPort must not be below port",
+    );
     // A stricter rule would exceed the API server's cost limit. The controller checks the rest.
     let source = text()
         .max_length(82)
