@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use crds::bgp::{self, Routing};
 use crds::gateway::{CONFIG_KEY, Config};
+use host::firewall::NftTable;
 use host::netlink::{Netfilter, Netlink};
 use host::sys::{FolderWatch, PacketSocket};
 use tokio::time::{Instant, sleep_until};
@@ -15,7 +16,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::flows::Mappings;
 use crate::frr::Frr;
 use crate::interfaces::Interfaces;
-use crate::table::Table;
+use crate::table;
 use crate::{config, readiness, routes, ruleset, tunnel};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -72,7 +73,7 @@ struct Accepted {
     routing: Option<Routing>,
     /// The tunnel endpoints that the table admits.
     endpoints: BTreeSet<IpAddr>,
-    table: Table,
+    table: NftTable,
 }
 
 struct Agent {
@@ -103,7 +104,7 @@ impl Agent {
                 .transpose()
                 .with_context(|| unusable(&second))?;
             let endpoints = self.accepted.as_ref().map(|it| it.endpoints.clone()).unwrap_or_default();
-            let table = Table::prepare(ruleset::render(&config, routing.as_ref(), &endpoints)).await;
+            let table = table::prepare(ruleset::render(&config, routing.as_ref(), &endpoints)).await;
             let table = table.with_context(|| unusable(&file))?;
             self.accepted = Some(Accepted { json, config, routing, endpoints, table });
         }
@@ -125,7 +126,7 @@ impl Agent {
         let current =
             tunnel::reconcile(&self.netlink, routing.and_then(|it| it.evpn.as_ref()), &interfaces).await?;
         if current != *endpoints {
-            *table = Table::prepare(ruleset::render(config, routing, &current)).await?;
+            *table = table::prepare(ruleset::render(config, routing, &current)).await?;
             table.reconcile(&self.netfilter).await?;
             *endpoints = current;
         }

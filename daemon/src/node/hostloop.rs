@@ -18,6 +18,7 @@ use crate::host::drift;
 use crate::host::firewall::Tools;
 use crate::host::install::{enable_forwarding, loosen_reverse_path};
 use crate::host::netlink::{self, ALL_LINKS, Change, MAIN_TABLE, Route, waiting};
+use crate::host::nft::KeptTable;
 use crate::host::sys::SysctlOutcome;
 use crate::kube::{Cluster, EventType, IpView, NodeView, ObjectRef, PodView, Snapshot, SubnetView};
 use crate::node::init::{Join, NodeStatus};
@@ -146,6 +147,7 @@ impl HostLoop {
         let mut objects = Watched::of(&cluster, rerouted);
         let mut last: Option<Inputs> = None;
         let mut failing = false;
+        let mut guard = KeptTable::default();
         let mut verified = Instant::now();
         let mut reported = BTreeSet::new();
         loop {
@@ -171,7 +173,7 @@ impl HostLoop {
             if let Some(inputs) = inputs
                 && (failing || due || last.as_ref() != Some(&inputs))
             {
-                last = self.pass(&mut gateway, inputs, &mut reported).await;
+                last = self.pass(&mut gateway, &mut guard, inputs, &mut reported).await;
                 failing = last.is_none();
                 verified = Instant::now();
             }
@@ -349,6 +351,7 @@ impl HostLoop {
     async fn pass(
         &mut self,
         gateway: &mut Gateway,
+        guard: &mut KeptTable,
         mut inputs: Inputs,
         reported: &mut BTreeSet<String>,
     ) -> Option<Inputs> {
@@ -368,7 +371,7 @@ impl HostLoop {
             inputs = now;
         }
         let mut report = gateway.apply(&observed, &inputs).await;
-        if let Err(error) = self.guard_tunnels(&inputs).await {
+        if let Err(error) = self.guard_tunnels(guard, &inputs).await {
             report.problems.push(format!("failed to close the tunnel port to pods: {error}"));
             report.retry = true;
         }
@@ -394,13 +397,13 @@ impl HostLoop {
         ok.then_some(inputs)
     }
 
-    async fn guard_tunnels(&self, inputs: &Inputs) -> crate::host::firewall::Result<()> {
+    async fn guard_tunnels(&self, guard: &mut KeptTable, inputs: &Inputs) -> anyhow::Result<()> {
         if !self.flags.non_primary_cni_mode {
             return Ok(());
         }
         let vxlan = self.plugger.ovs.view().root_external_id("ovn-encap-type") == Some("vxlan");
         let nodes = &inputs.other_node_ips | &inputs.other_node_addresses;
-        tunnel_guard::ensure(if vxlan { 4789 } else { 6081 }, &nodes).await
+        tunnel_guard::ensure(guard, if vxlan { 4789 } else { 6081 }, &nodes).await
     }
 
     /// Reports that the host state could not be read.

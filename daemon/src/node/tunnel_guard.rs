@@ -3,7 +3,6 @@
 //! As a secondary CNI, the daemon has no iptables rules, which otherwise do that.
 
 use std::collections::BTreeSet;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 
 use crate::host::firewall::Result;
@@ -33,17 +32,15 @@ fn chains(port: u16, nodes: &BTreeSet<IpAddr>) -> String {
 }
 
 /// Writes the table unless it is up to date.
-pub(super) async fn ensure(port: u16, nodes: &BTreeSet<IpAddr>) -> Result<()> {
-    let (chains, mut hasher) = (chains(port, nodes), DefaultHasher::new());
-    chains.hash(&mut hasher);
-    // In a rule, so that flushing the table removes it.
-    let mark = format!("comment \"{:x}\"", hasher.finish());
-    if nft::list(&["table", "inet", TABLE]).await.contains(&mark) {
-        return Ok(());
-    }
-    let chains = chains.replace("notrack", &format!("notrack {mark}"));
-    nft::apply(&format!("table inet {TABLE}\ndelete table inet {TABLE}\ntable inet {TABLE} {{\n{chains}}}\n"))
-        .await
+pub(super) async fn ensure(
+    table: &mut nft::KeptTable,
+    port: u16,
+    nodes: &BTreeSet<IpAddr>,
+) -> anyhow::Result<()> {
+    let chains = chains(port, nodes);
+    let script =
+        format!("table inet {TABLE}\ndelete table inet {TABLE}\ntable inet {TABLE} {{\n{chains}}}\n");
+    table.ensure(TABLE, &script).await.map(drop)
 }
 
 /// Deletes the table, and returns whether it existed.

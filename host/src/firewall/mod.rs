@@ -1,7 +1,7 @@
 //! Declarative ipsets and iptables rules, applied with `ipset restore` and `iptables-restore --noflush`.
 //!
 //! Computes the smallest batch that brings the host to the desired sets ([`SetSpec`]) and chains ([`DesiredTable`]).
-//! Only [`Tools`] and [`Probe`] do I/O. Subprocesses are acceptable here because no CNI command waits for them.
+//! Only [`Tools`], [`Probe`] and [`NftTable`] do I/O. Subprocesses are acceptable here because no CNI command waits for them.
 //! Other programs' rules and sets are never moved, rewritten or flushed.
 
 mod backend;
@@ -9,6 +9,7 @@ mod command;
 mod counts;
 mod diff;
 mod ipset;
+mod nftables;
 mod probe;
 mod ruleset;
 
@@ -19,6 +20,7 @@ pub use diff::{Learned, TableChange, diff, render};
 pub use ipset::{
     SavedSet, SavedSets, SetChange, SetConflict, SetKind, SetPlan, SetSpec, parse_save, plan_sets,
 };
+pub use nftables::NftTable;
 pub use probe::{Fingerprint, Probe};
 pub(crate) use ruleset::is_kept;
 pub use ruleset::{DesiredTable, Jump, Obsolete, Rule, Saved, SavedTable, Table, parse_rules};

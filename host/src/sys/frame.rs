@@ -20,6 +20,15 @@ pub fn gratuitous_arp(mac: [u8; 6], address: Ipv4Addr) -> Vec<u8> {
     frame
 }
 
+/// A gratuitous ARP reply, for routers that learn nothing from a request.
+pub fn gratuitous_arp_reply(mac: [u8; 6], address: Ipv4Addr) -> Vec<u8> {
+    let mut frame = gratuitous_arp(mac, address);
+    frame[21] = 2;
+    // Linux counts a reply as gratuitous only if the target's MAC is the sender's.
+    frame[32..38].copy_from_slice(&mac);
+    frame
+}
+
 /// An ARP probe for `address` (RFC 5227, section 2.1.1).
 pub fn arp_probe(mac: [u8; 6], address: Ipv4Addr) -> Vec<u8> {
     let mut frame = gratuitous_arp(mac, address);

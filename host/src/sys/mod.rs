@@ -16,8 +16,8 @@ mod xtables;
 
 pub use ethtool::EthtoolSocket;
 pub use frame::{
-    ArpMessage, arp_probe, gratuitous_arp, neighbor_answer, neighbor_reply, neighbor_solicitation,
-    unsolicited_neighbour_advertisement,
+    ArpMessage, arp_probe, gratuitous_arp, gratuitous_arp_reply, neighbor_answer, neighbor_reply,
+    neighbor_solicitation, unsolicited_neighbour_advertisement,
 };
 pub use heap::{bound_heap, trim_heap};
 pub use hops::{Datagram, receive_with_hops, tell_hops};

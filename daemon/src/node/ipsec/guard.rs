@@ -31,7 +31,7 @@ pub(super) fn wanted(cluster: Option<&ClusterState>, synced: bool, view: &View) 
 }
 
 /// Installs or removes the rules, and their record.
-pub(super) async fn ensure(ovs: &Ovs, port: Option<&str>) -> Result<()> {
+pub(super) async fn ensure(ovs: &Ovs, table: &mut nft::KeptTable, port: Option<&str>) -> Result<()> {
     let Some(port) = port else {
         if is_recorded(&ovs.view()) {
             remove().await?;
@@ -40,9 +40,7 @@ pub(super) async fn ensure(ovs: &Ovs, port: Option<&str>) -> Result<()> {
         }
         return Ok(());
     };
-    let listed = nft::list(&["table", "inet", TABLE]).await;
-    if listed.matches(&format!("udp dport {port} ")).count() != 2 {
-        nft::apply(&RULES.replace("$port", port)).await?;
+    if table.ensure(TABLE, &RULES.replace("$port", port)).await? {
         tracing::info!(port, "dropping unencrypted tunnel packets");
     }
     let record = [(RECORD.to_owned(), port.to_owned())].into();

@@ -97,12 +97,15 @@ impl Ipsec {
     async fn keep_guard(&self) {
         let (mut published, mut views) = (self.published.subscribe(), self.context.ovs.subscribe());
         let mut last_error = None;
+        let mut table = crate::host::nft::KeptTable::default();
         loop {
             let snapshot = published.borrow_and_update().clone();
             let wanted_with = |view: &_| guard::wanted(self.state(&snapshot), snapshot.synced, view);
             let wanted = wanted_with(&views.borrow_and_update());
-            let error =
-                guard::ensure(&self.context.ovs, wanted).await.err().map(|error| format!("{error:#}"));
+            let error = guard::ensure(&self.context.ovs, &mut table, wanted)
+                .await
+                .err()
+                .map(|error| format!("{error:#}"));
             if let Some(error) = error.as_ref().filter(|_| error != last_error) {
                 self.warn(format!("failed to update the filter for unencrypted tunnel packets: {error}"));
             }
