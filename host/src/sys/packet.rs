@@ -81,9 +81,21 @@ impl ArpSocket {
     /// # Errors
     /// As [`Self::open`].
     pub fn for_requests(index: u32, ipv6: bool) -> io::Result<Self> {
+Self::for_type(index, ipv6, if ipv6 { 135 } else { 1 })
+}
+
+/// Opens one for the ARP replies, or the neighbor advertisements, that the device itself receives.
+///
+/// # Errors
+/// As [`Self::open`].
+pub fn for_replies(index: u32, ipv6: bool) -> io::Result<Self> {
+Self::for_type(index, ipv6, if ipv6 { 136 } else { 2 })
+}
+
+fn for_type(index: u32, ipv6: bool, kind: u32) -> io::Result<Self> {
         // The next header and the ICMPv6 type, or the ARP operation.
         let (protocol, bytes): (_, &[(u32, u32)]) =
-            if ipv6 { (libc::ETH_P_IPV6, &[(20, 58), (54, 135)]) } else { (libc::ETH_P_ARP, &[(21, 1)]) };
+            if ipv6 { (libc::ETH_P_IPV6, &[(20, 58), (54, kind)]) } else { (libc::ETH_P_ARP, &[(21, kind)]) };
         let op = |code: u32, skip: (u8, u8), value| SockFilter::new(code as u16, skip.0, skip.1, value);
         let (jump, accept) = (libc::BPF_JMP | libc::BPF_JEQ, |length| op(libc::BPF_RET, (0, 0), length));
         // Frames of other VLANs have this packet type too.
