@@ -36,14 +36,20 @@ spec:
                 items:
                   type: string
                 type: array
+              trustedEndpoints:
+                description: IPv4 addresses or CIDRs from which gateways accept VXLAN, besides the next hops of their learned routes.
+                items:
+                  type: string
+                maxItems: 256
+                type: array
               vni:
                 description: The layer 3 VXLAN network identifier.
                 type: integer
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
-            - message: has an unknown field; the known fields are access, routeTargets, vni
-              rule: 'size(dyn(self)) == (has(self.access) ? 1 : 0) + (has(self.routeTargets) ? 1 : 0) + (has(self.vni) ? 1 : 0)'
+            - message: has an unknown field; the known fields are access, routeTargets, trustedEndpoints, vni
+              rule: 'size(dyn(self)) == (has(self.access) ? 1 : 0) + (has(self.routeTargets) ? 1 : 0) + (has(self.trustedEndpoints) ? 1 : 0) + (has(self.vni) ? 1 : 0)'
         type: object
     served: true
     storage: true
