@@ -10,15 +10,22 @@ use super::matches::{Names, not_to, rule};
 use crate::host::firewall::{Family, Rule};
 
 /// Replies to the node's own addresses come back anyway.
-const MASQUERADE: &str = "-m addrtype ! --src-type LOCAL -m conntrack --ctstate DNAT -j OVN-MASQUERADE";
+const FORWARDED: &str = "-m addrtype ! --src-type LOCAL";
 
 /// The addresses in both CIDRs.
 fn common(a: IpNet, b: IpNet) -> Option<IpNet> {
     if a.contains(&b) { Some(b) } else { b.contains(&a).then_some(a) }
 }
 
-/// `rerouted` has the pods whose traffic leaves through a gateway pod or the router's NAT.
-pub(super) fn rules(inputs: &Inputs, rerouted: &BTreeSet<IpNet>, family: Family, names: &Names) -> Vec<Rule> {
+/// `rerouted` has the pods whose traffic leaves through a gateway pod or the router's NAT. `translated` matches the
+/// connections whose destination the node has changed.
+pub(super) fn rules(
+    inputs: &Inputs,
+    rerouted: &BTreeSet<IpNet>,
+    family: Family,
+    names: &Names,
+    translated: &str,
+) -> Vec<Rule> {
     let cidr =
         |subnet: &SubnetInput| subnet.cidrs.iter().copied().find(|net| Family::of(&net.addr()) == family);
     let anyone =
@@ -47,7 +54,7 @@ pub(super) fn rules(inputs: &Inputs, rerouted: &BTreeSet<IpNet>, family: Family,
             if subnet.underlay {
                 path = format!("{path} {}", not_to(&names.other_node_addr));
             }
-            rules.push(rule(&[&path, MASQUERADE]));
+            rules.push(rule(&[&path, FORWARDED, translated, "-j OVN-MASQUERADE"]));
         }
     }
     rules

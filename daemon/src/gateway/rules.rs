@@ -89,7 +89,7 @@ fn nat(inputs: &Inputs, rerouted: &BTreeSet<IpNet>, family: Family, names: &Name
     let random = if inputs.config.random_fully { " --random-fully" } else { "" };
     let mut chains = BTreeMap::from([
         ("OVN-PREROUTING".to_owned(), nat_prerouting(inputs, family, names)),
-        ("OVN-OUTPUT".to_owned(), untranslated(inputs, names)),
+        ("OVN-OUTPUT".to_owned(), nat_output(inputs, family, names)),
         ("OVN-POSTROUTING".to_owned(), nat_postrouting(inputs, rerouted, family, names, random)),
         ("OVN-MASQUERADE".to_owned(), vec![Rule::new(CLEAR), Rule::new(format!("-j MASQUERADE{random}"))]),
     ]);
@@ -131,8 +131,24 @@ fn nat_prerouting(inputs: &Inputs, family: Family, names: &Names) -> Vec<Rule> {
             }
         }
     }
+    if let Some(balancers) = local_ipvs_balancers(inputs, family) {
+        rules.push(rule(&[&balancers, &set_mark(LOCAL_ONLY)]));
+    }
     rules.extend(untranslated(inputs, names));
     rules
+}
+
+fn nat_output(inputs: &Inputs, family: Family, names: &Names) -> Vec<Rule> {
+    // With IPVS, the node's source address is the Service's, which the backend's node has too.
+    let own =
+        local_ipvs_balancers(inputs, family).map(|balancers| rule(&[&balancers, &set_mark(MASQUERADE)]));
+    own.into_iter().chain(untranslated(inputs, names)).collect()
+}
+
+/// Matches the LoadBalancer addresses that IPVS serves with `externalTrafficPolicy: Local`.
+fn local_ipvs_balancers(inputs: &Inputs, family: Family) -> Option<String> {
+    let set = if family == Family::V4 { "KUBE-LOAD-BALANCER-LOCAL" } else { "KUBE-6-LOAD-BALANCER-LOCAL" };
+    inputs.proxy_sets.contains(set).then(|| format!("-m set --match-set {set} dst,dst"))
 }
 
 /// Keeps later DNAT rules, for `externalIPs` and host ports, from taking the blocked ports and the kubelet's of any node.
@@ -171,7 +187,11 @@ fn nat_postrouting(
         // route the reply straight to that node, past the DNAT here.
         rule(&[&from(&names.other_node), &to(&names.subnets), "-m conntrack --ctstate DNAT", masquerade]),
     ]);
-    rules.extend(replies::rules(inputs, rerouted, family, names));
+    rules.extend(replies::rules(inputs, rerouted, family, names, "-m conntrack --ctstate DNAT"));
+    if local_ipvs_balancers(inputs, family).is_some() {
+        // IPVS does not set that state.
+        rules.extend(replies::rules(inputs, rerouted, family, names, &marked(LOCAL_ONLY)));
+    }
     rules.extend([
         rule(&[&marked(LOCAL_ONLY), &to(&names.distributed), "-j RETURN"]),
         rule(&[&marked(LOCAL_ONLY), masquerade]),
