@@ -66,8 +66,9 @@ impl Cluster {
     /// Hides Kubernetes' bandwidth annotations from the daemon, because a chained plugin acts on them.
     #[must_use]
     pub(crate) fn without_bandwidth(self) -> Self {
-        let hide = |pod: &mut PodView| pod.annotations.retain(|key, _| !BANDWIDTH.contains(&key.as_str()));
-        Self { pods: self.pods.edited(hide), ..self }
+        let hide =
+            |pod: &mut PodView, _: &str| pod.annotations.retain(|key, _| !BANDWIDTH.contains(&key.as_str()));
+        Self { pods: self.pods.edited(hide, ""), ..self }
     }
 
     fn all(&self) -> [&dyn AnyReflector; 11] {

@@ -21,6 +21,8 @@ pub(crate) struct Layer2Address {
     pub(crate) ips: Vec<IpAddr>,
     /// The first of these that is alive answers.
     pub(crate) nodes: Vec<String>,
+    /// The nodes that check whether another host has the addresses. There are none once the Service has them.
+    pub(crate) probers: Vec<String>,
 }
 
 impl Layer2Address {
@@ -38,6 +40,7 @@ impl Layer2Address {
                 .iter()
                 .filter_map(|at| text(value, at).parse().ok())
                 .collect(),
+            probers: annotation(keys::LAYER2_PROBERS).split_terminator(',').map(Into::into).collect(),
             nodes: annotation(keys::LAYER2_NODES).split_terminator(',').map(Into::into).collect(),
         })
     }

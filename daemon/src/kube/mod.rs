@@ -31,6 +31,7 @@ pub use cluster::{Cluster, WatchScope, spawn_watches};
 pub use events::{EventSink, EventType, ObjectRef, Recorder};
 pub use lookup::{FoundPod, PodLookup};
 pub use northd::NorthdView;
+pub(crate) use patch::patch_node_annotation;
 pub(crate) use patch::report_bgp;
 pub use patch::{KubeError, annotate_node, annotate_pod, label_node, ovn_eip_ready, set_network_unavailable};
 pub use probes::{Probe, ProbeRequest};

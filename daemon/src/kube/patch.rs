@@ -28,6 +28,16 @@ impl KubeError {
 /// # Errors
 /// If the request fails.
 pub async fn annotate_node(client: &Client, node: &str, key: &str, value: &str) -> Result<(), KubeError> {
+    patch_node_annotation(client, node, key, Some(value)).await
+}
+
+/// Sets one annotation of a node; `None` removes it.
+pub(crate) async fn patch_node_annotation(
+    client: &Client,
+    node: &str,
+    key: &str,
+    value: Option<&str>,
+) -> Result<(), KubeError> {
     let patch = json!({"metadata": {"annotations": {key: value}}});
     Api::<Node>::all(client.clone())
         .patch_metadata(node, &PatchParams::default(), &Patch::Merge(patch))

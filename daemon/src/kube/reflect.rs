@@ -80,8 +80,9 @@ pub struct Reflector<T: Projection> {
     optional: bool,
     /// The selector only saves work: without it the result is the same.
     selector_optional: bool,
-    /// Applied to each object that the watch delivers.
-    edit: fn(&mut T),
+    /// Applied to each object that the watch delivers, with `edit_argument`.
+    edit: fn(&mut T, &str),
+    edit_argument: String,
     bounds: Bounds,
     state: watch::Sender<Snapshot<T>>,
     meter: std::sync::Mutex<Meter>,
@@ -142,7 +143,8 @@ impl<T: Projection> Reflector<T> {
             kind,
             optional: false,
             selector_optional: false,
-            edit: |_| (),
+            edit: |_, _| (),
+            edit_argument: String::new(),
             bounds: Bounds::default(),
             state: watch::Sender::default(),
             meter: std::sync::Mutex::default(),
@@ -165,8 +167,8 @@ impl<T: Projection> Reflector<T> {
 
     /// Edits each object that the watch delivers.
     #[must_use]
-    pub(super) fn edited(self, edit: fn(&mut T)) -> Self {
-        Self { edit, ..self }
+    pub(super) fn edited(self, edit: fn(&mut T, &str), argument: &str) -> Self {
+        Self { edit, edit_argument: argument.into(), ..self }
     }
 
     /// A snapshot.
@@ -398,7 +400,7 @@ impl<T: Projection> Reflector<T> {
         let key = object.key();
         match (key, object.fact) {
             (Some(key), Ok(mut fact)) => {
-                (self.edit)(&mut fact);
+                (self.edit)(&mut fact, &self.edit_argument);
                 Some((key, Some(fact)))
             }
             (key, Err(error)) => {

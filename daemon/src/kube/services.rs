@@ -26,6 +26,17 @@ pub(crate) enum Protocol {
     Sctp,
 }
 
+impl Protocol {
+    /// The number in the IP header.
+    pub(crate) fn ip_number(self) -> u8 {
+        match self {
+            Self::Tcp => 6,
+            Self::Udp => 17,
+            Self::Sctp => 132,
+        }
+    }
+}
+
 /// A port of a Service or an EndpointSlice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Port {
@@ -198,13 +209,22 @@ impl ProxyWatches {
         }
     }
 
-    /// Keeps only what concerns UDP, for a node that does not serve Services itself.
-    pub(crate) fn only_udp(self) -> Self {
-        let slices = self.slices.optional().edited(|slice| {
-            if slice.ports.iter().all(|port| port.protocol != Protocol::Udp) {
-                (slice.service, slice.ports, slice.endpoints) = Default::default();
+    /// For a node that does not serve Services itself: keeps only the endpoints of UDP, and those that the host
+    /// firewall needs, which are the node's own and the API servers.
+    pub(crate) fn reduced(self, node: &str) -> Self {
+        let reduce = |slice: &mut EndpointSlice, node: &str| {
+            if &*slice.service == "kubernetes"
+                || slice.ports.iter().any(|port| port.protocol == Protocol::Udp)
+            {
+                return;
             }
-        });
+            slice.endpoints =
+                slice.endpoints.iter().filter(|endpoint| &*endpoint.node == node).cloned().collect();
+            if slice.endpoints.is_empty() {
+                (slice.service, slice.ports) = Default::default();
+            }
+        };
+        let slices = self.slices.optional().edited(reduce, node);
         Self { services: self.services.optional(), slices, ..self }
     }
 

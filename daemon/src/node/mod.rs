@@ -20,3 +20,6 @@ pub(crate) mod version;
 
 #[doc(hidden)]
 pub use crate::compat::in_node::*;
+
+/// The link to which kube-proxy in IPVS mode adds the addresses of all Services.
+const IPVS_LINK: &str = "kube-ipvs0";

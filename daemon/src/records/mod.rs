@@ -65,6 +65,11 @@ impl Records {
         self.0.iter().for_each(|ring| lock(ring).add(connection.clone(), now()));
     }
 
+    /// Counts packets that the host firewall had no room to record.
+    pub(crate) fn add_overflow(&self, packets: u64) {
+        self.0.iter().for_each(|ring| lock(ring).lose(Loss::Overflow, packets, now()));
+    }
+
     /// Collects and serves. If records are off, it only stops an earlier export.
     pub(crate) async fn run(self, sources: Sources) {
         let Some(ring) = &self.0 else { return exporter::remove(sources.database).await };

@@ -40,7 +40,7 @@ use crate::node::certificate;
 use crate::node::context::NodeContext;
 use crate::node::daemons;
 use crate::node::external_port::{ExternalPort, NetnsDir};
-use crate::node::host_firewall;
+use crate::node::host_firewall::HostFirewall;
 use crate::node::hostloop::HostLoop;
 use crate::node::init::{Initialiser, Inputs};
 use crate::node::ipsec::Ipsec;
@@ -152,7 +152,7 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
         changes: changes.subscribe(),
         recorder: recorder.clone(),
     };
-    let rerouted = services.start(&mut tasks, &cancel);
+    let (rerouted, service_watches) = services.start(&mut tasks, &cancel);
 
     let inputs = Inputs {
         flags: flags.clone(),
@@ -268,14 +268,19 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
         context: parts.clone(),
         client: kube.clone(),
         health: layer2_health,
-        port: flags.pprof_port,
+        flags: flags.clone(),
+        daemons: readiness.daemons.clone(),
     };
     tasks.keep("LoadBalancer address loop", layer2.run(changes.subscribe(), cancel.clone()));
     let records = Records::new(options.enable_flow_records);
-    tasks.keep(
-        "host firewall loop",
-        host_firewall::run(parts.clone(), kube.clone(), records.clone(), cancel.clone()),
-    );
+    let firewall = HostFirewall {
+        context: parts.clone(),
+        client: kube.clone(),
+        services: service_watches,
+        records: records.clone(),
+        dns_caches: flags.node_local_dns_ip.0.clone(),
+    };
+    tasks.keep("host firewall loop", firewall.run(changes.subscribe(), cancel.clone()));
     tasks.keep(
         "domain name loop",
         domains::run(

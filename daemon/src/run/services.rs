@@ -33,15 +33,19 @@ pub(super) struct Services {
 }
 
 impl Services {
-    /// Returns the rerouted pods, for the host's firewall.
+    /// Returns the rerouted pods and the watches of Services, for the host's firewall.
     pub(super) fn start(
         self,
         tasks: &mut Tasks,
         cancel: &CancellationToken,
-    ) -> watch::Receiver<Option<BTreeSet<IpNet>>> {
+    ) -> (watch::Receiver<Option<BTreeSet<IpNet>>>, Arc<ProxyWatches>) {
         let Self { flags, settings, client, cluster, ovs, host, metrics, changes, recorder } = self;
         let watches = ProxyWatches::new();
-        let watches = Arc::new(if flags.kube_proxy_replacement { watches } else { watches.only_udp() });
+        let watches = Arc::new(if flags.kube_proxy_replacement {
+            watches
+        } else {
+            watches.reduced(&flags.node_name())
+        });
         let rules = Arc::new(RuleWatches::new());
         let flows = Flows {
             node: flags.node_name(),
@@ -80,10 +84,11 @@ impl Services {
             proxy::Sources { settings, watches: watches.clone(), ovs: Some(ovs), node_ports, tenants };
         let (node, proxies, cancel) = (flags.node_name(), flags.kube_proxy_replacement, cancel.clone());
         tasks.keep("Service proxy", proxy::run_with(flags, cluster, sources, recorder, cancel.clone()));
+        let shared = watches.clone();
         tasks.keep("Service and rule watch", async move {
             let own = proxies.then_some(&*node);
             tokio::join!(watches.follow(&client, own, &cancel), rules.follow(&client, &node, &cancel));
         });
-        rerouted
+        (rerouted, shared)
     }
 }

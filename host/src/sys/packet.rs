@@ -81,18 +81,18 @@ impl ArpSocket {
     /// # Errors
     /// As [`Self::open`].
     pub fn for_requests(index: u32, ipv6: bool) -> io::Result<Self> {
-Self::for_type(index, ipv6, if ipv6 { 135 } else { 1 })
-}
+        Self::for_type(index, ipv6, if ipv6 { 135 } else { 1 })
+    }
 
-/// Opens one for the ARP replies, or the neighbor advertisements, that the device itself receives.
-///
-/// # Errors
-/// As [`Self::open`].
-pub fn for_replies(index: u32, ipv6: bool) -> io::Result<Self> {
-Self::for_type(index, ipv6, if ipv6 { 136 } else { 2 })
-}
+    /// Opens one for the ARP replies, or the neighbor advertisements, that the device itself receives.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn for_replies(index: u32, ipv6: bool) -> io::Result<Self> {
+        Self::for_type(index, ipv6, if ipv6 { 136 } else { 2 })
+    }
 
-fn for_type(index: u32, ipv6: bool, kind: u32) -> io::Result<Self> {
+    fn for_type(index: u32, ipv6: bool, kind: u32) -> io::Result<Self> {
         // The next header and the ICMPv6 type, or the ARP operation.
         let (protocol, bytes): (_, &[(u32, u32)]) =
             if ipv6 { (libc::ETH_P_IPV6, &[(20, 58), (54, kind)]) } else { (libc::ETH_P_ARP, &[(21, kind)]) };

@@ -17,13 +17,16 @@ use crate::util::output::say;
 const APP: &str = "weir-cleanup";
 
 /// The Node annotations that Weir writes. Those that users write stay.
-const ANNOTATIONS: [&str; 10] = [
+const ANNOTATIONS: [&str; 13] = [
     keys::ALLOCATED,
     keys::CHASSIS,
     keys::CIDR,
     keys::EXTERNAL_GW_CONFIG,
     keys::GATEWAY,
     keys::IP_ADDRESS,
+    keys::LOAD_BALANCER_PROBES,
+    keys::LOAD_BALANCER_REPLACES,
+    keys::LOAD_BALANCER_SUBNETS,
     keys::LOGICAL_SWITCH,
     keys::MAC_ADDRESS,
     keys::PORT_NAME,

@@ -1,99 +1,162 @@
 //! The nftables table for a node's HostFirewalls. Only parsed addresses and numbers reach it.
 
-use std::fmt::Write;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use crds::{HostFirewallSpec, HostRule};
+
+use super::exemptions::{Exemptions, Target};
 
 pub(super) const TABLE: &str = "weir-host";
 /// The names of the chains and sets for the enforced firewalls, and for all together if one is audited.
 pub(super) const DENIED: &str = "denied";
 pub(super) const AUDITED: &str = "audited";
 
-/// The ports that stay open unless a firewall closes their group, by TCP and by UDP.
-const BUILT_IN: [(&str, &str, &str); 3] = [
-    ("SSH", "22", ""),
-    ("Kubernetes", "2379-2381, 6443, 9345, 10250, 10256", ""),
-    ("Weir", "179, 6641-6656, 7471, 10660-10666", "500, 3784, 4500, 4784, 4789, 6081"),
-];
-const ALWAYS: &str = "iif lo return
-    ct state established,related return
-    meta l4proto { icmp, igmp, ipv6-icmp } return
-    udp dport { 68, 546 } return";
+/// The version of each family, and its name in matches.
+const FAMILIES: [(u8, &str); 2] = [(4, "ip"), (6, "ip6")];
+const WITH_PORTS: &str = "meta l4proto { tcp, udp, sctp }";
+/// After IPVS, at 99, has taken the packets for Services. The rest is for the node itself, whatever its address.
+const INPUT_PRIORITY: i32 = 110;
+/// After connection tracking, and before the translation of NodePorts and hostPorts.
+const PREROUTING_PRIORITY: i32 = -120;
 
-/// The script that replaces the table. `api_port` is the API server's, which may not be the usual one.
-pub(super) fn script(firewalls: &[&HostFirewallSpec], api_port: Option<u16>) -> String {
+/// The script that replaces the table.
+pub(super) fn script(firewalls: &[&HostFirewallSpec], exemptions: &Exemptions) -> String {
     let mut script = format!("add table inet {TABLE}\ndelete table inet {TABLE}\ntable inet {TABLE} {{\n");
     let enforced = Vec::from_iter(firewalls.iter().copied().filter(|it| !it.audit));
     if !enforced.is_empty() {
-        script += &chains(DENIED, &enforced, api_port);
+        script += &filter(DENIED, &enforced, exemptions);
     }
     if enforced.len() < firewalls.len() {
-        script += &chains(AUDITED, firewalls, api_port);
+        script += &filter(AUDITED, firewalls, exemptions);
     }
     script + "}\n"
 }
 
-fn chains(name: &str, firewalls: &[&HostFirewallSpec], api_port: Option<u16>) -> String {
-    let mut rules = vec![ALWAYS.to_owned()];
-    for (group, tcp, udp) in
-        BUILT_IN.iter().filter(|it| !firewalls.iter().any(|spec| spec.close.iter().any(|name| name == it.0)))
-    {
-        let sets = [("tcp", tcp), ("udp", udp)].into_iter().filter(|(_, ports)| !ports.is_empty());
-        rules.extend(sets.map(|(protocol, ports)| format!("{protocol} dport {{ {ports} }} return")));
-        rules.extend(
-            api_port.filter(|_| *group == "Kubernetes").map(|port| format!("tcp dport {port} return")),
-        );
-        rules.extend((*group == "Weir").then(|| "meta l4proto esp return".into()));
-    }
-    rules.extend(firewalls.iter().flat_map(|it| &it.ingress).flat_map(allow));
-    let mut text = String::new();
-    for (version, ip) in [(4, "ip"), (6, "ip6")] {
-        let kind = format!("ipv{version}_addr . ipv{version}_addr . inet_proto . inet_service");
-        let _ = writeln!(text, "  set {name}{version} {{ type {kind}; flags dynamic; size 1024; }}");
-        // A full set ends only this rule.
-        rules.push(format!("add @{name}{version} {{ {ip} saddr . {ip} daddr . meta l4proto . th dport }}"));
-    }
-    rules.extend((name == DENIED).then(|| "counter drop".into()));
-    let _ = writeln!(text, "  chain {name} {{\n    {}\n  }}", rules.join("\n    "));
+fn chain(name: &str, rules: &[String]) -> String {
+    format!("chain {name} {{\n{}\n}}\n", rules.join("\n"))
+}
 
-    // Audit comes second, and so sees only what is not dropped. In IPVS mode, Services' addresses are local too.
-    let (late, own) = (i32::from(name == AUDITED), r#"fib daddr oifname != "kube-ipvs0""#);
-    let _ = writeln!(
-        text,
-        "  chain {name}-input {{
-    type filter hook input priority {};
-    ct status dnat return
-    meta l4proto {{ tcp, udp, sctp }} th dport 30000-32767 return
-    {own} jump {name}
-  }}",
-        late - 10
-    );
+fn filter(name: &str, firewalls: &[&HostFirewallSpec], exemptions: &Exemptions) -> String {
+    let audit = name == AUDITED;
+    // An audit also reports the connections that are already open, because their clients could not connect again.
+    let known = if audit {
+        "ct direction reply return\nct state related,invalid return"
+    } else {
+        "ct state established,related return"
+    };
+    let mut rules = vec![known.to_owned()];
+    rules.extend(allowed(firewalls, exemptions));
+    let mut text = record(name, if audit { "accept" } else { "drop" }, &mut rules);
+    text += &chain(name, &rules);
+
+    // The audit comes second, and so sees only what is not dropped.
+    let hook = |hook, priority| format!("type filter hook {hook} priority {};", priority + i32::from(audit));
+    let mut input = vec![
+        hook("input", INPUT_PRIORITY),
+        "ct status dnat return".into(),
+        format!("{WITH_PORTS} th dport 30000-32767 return"),
+    ];
+    // IPVS translates for a local backend without setting that status.
+    for (address, protocol) in &exemptions.backends {
+        let ip = family(address.ip());
+        let backend =
+            format!("{ip} daddr {} meta l4proto {protocol} th dport {}", address.ip(), address.port());
+        input.push(format!("{backend} ct original {ip} daddr != {} return", address.ip()));
+        input.push(format!("{backend} ct original proto-dst != {} return", address.port()));
+    }
+    input.push(format!("jump {name}"));
+    text += &chain(&format!("{name}-input"), &input);
+
     if firewalls.iter().any(|it| it.node_ports) {
-        // After connection tracking, and before the translation of NodePorts and hostPorts.
-        let hook = format!("type filter hook prerouting priority {};", late - 120);
-        let _ = writeln!(
-            text,
-            "  chain {name}-node-ports {{\n    {hook}\n    fib daddr type local {own} jump {name}\n  }}"
-        );
+        let mut rules = vec![hook("prerouting", PREROUTING_PRIORITY)];
+        let services = FAMILIES.iter().filter_map(|(_, ip)| to_targets(ip, &exemptions.ipvs_services));
+        rules.extend(services.map(|services| services + "return"));
+        rules.push(format!("fib daddr type local jump {name}"));
+        text += &chain(&format!("{name}-node-ports"), &rules);
     }
     text
 }
 
-/// A source that cannot be parsed allows nothing.
+/// The rules for the new connections that pass.
+fn allowed(firewalls: &[&HostFirewallSpec], exemptions: &Exemptions) -> Vec<String> {
+    let always = ["iif lo ", "meta l4proto { icmp, igmp, ipv6-icmp } ", "udp dport { 68, 546 } "];
+    let mut matches = Vec::from(always.map(String::from));
+    if HostFirewallSpec::leave_open(firewalls, "Kubernetes") {
+        // keepalived often holds the API server's address. Only VRRP from the same link has this TTL.
+        matches.extend(["ip ttl", "ip6 hoplimit"].map(|field| format!("meta l4proto 112 {field} 255 ")));
+        let to = |ip: IpAddr| format!("{} daddr {ip} ", family(ip));
+        for (address, port) in &exemptions.api_servers {
+            matches.push(format!("{}tcp dport {port} ", address.map(to).unwrap_or_default()));
+        }
+        matches.extend(
+            exemptions.dns_caches.iter().map(|ip| to(*ip) + "meta l4proto { tcp, udp } th dport 53 "),
+        );
+    }
+    if HostFirewallSpec::leave_open(firewalls, "Weir") {
+        matches.push("meta l4proto esp ".into());
+    }
+    for (_, ip) in FAMILIES {
+        let nodes =
+            one_of(&format!("{ip} saddr"), exemptions.nodes.iter().filter(|node| family(**node) == ip));
+        matches.extend(
+            to_targets(ip, &exemptions.backends).zip(nodes).map(|(backends, nodes)| backends + &nodes),
+        );
+    }
+    let rules = HostFirewallSpec::rules(firewalls);
+    matches.into_iter().map(|matching| matching + "return").chain(rules.iter().flat_map(allow)).collect()
+}
+
+/// Adds the rules that record or count all remaining packets, and returns the declarations that they need.
+fn record(name: &str, verdict: &str, rules: &mut Vec<String>) -> String {
+    let mut declarations = format!("counter {name}-lost {{ }}\n");
+    for (version, ip) in FAMILIES {
+        let kind = format!("ipv{version}_addr . ipv{version}_addr . inet_proto");
+        let key = format!("{ip} saddr . {ip} daddr . meta l4proto");
+        let set = format!("{name}{version}");
+        declarations += &format!("set {set} {{ type {kind} . inet_service; flags dynamic; size 1024; }}\n");
+        declarations += &format!("set {set}-other {{ type {kind}; flags dynamic; size 1024; }}\n");
+        // A full set ends the rule before its verdict.
+        rules.push(format!("{WITH_PORTS} add @{set} {{ {key} . th dport }} counter {verdict}"));
+        rules.push(format!(
+            "meta l4proto != {{ tcp, udp, sctp }} add @{set}-other {{ {key} }} counter {verdict}"
+        ));
+    }
+    rules.push(format!("counter name {name}-lost {verdict}"));
+    declarations
+}
+
+fn family(ip: IpAddr) -> &'static str {
+    if ip.is_ipv4() { "ip" } else { "ip6" }
+}
+
+/// A match with a trailing space; `None` without values.
+fn one_of(field: &str, values: impl Iterator<Item = impl ToString>) -> Option<String> {
+    let values = Vec::from_iter(values.map(|value| value.to_string()));
+    (!values.is_empty()).then(|| format!("{field} {{ {} }} ", values.join(", ")))
+}
+
+fn to_targets(ip: &str, targets: &BTreeSet<Target>) -> Option<String> {
+    let targets = targets.iter().filter(|(address, _)| family(address.ip()) == ip);
+    let values =
+        targets.map(|(address, protocol)| format!("{} . {protocol} . {}", address.ip(), address.port()));
+    one_of(&format!("{ip} daddr . meta l4proto . th dport"), values)
+}
+
+/// A source or a protocol that cannot be parsed allows nothing.
 fn allow(rule: &HostRule) -> Vec<String> {
-    let set = |field: &str, values: Vec<String>| {
-        (!values.is_empty()).then(|| format!("{field} {{ {} }} ", values.join(", ")))
-    };
     let nets = ipnet::IpNet::aggregate(&rule.sources().flatten().collect());
-    let sources = [("ip saddr", true), ("ip6 saddr", false)].into_iter().filter_map(|(field, v4)| {
-        set(field, nets.iter().filter(|net| net.addr().is_ipv4() == v4).map(ToString::to_string).collect())
+    let sources = FAMILIES.iter().filter_map(|(_, ip)| {
+        one_of(&format!("{ip} saddr"), nets.iter().filter(|net| family(net.addr()) == *ip))
     });
     let sources: Vec<_> = sources.chain(rule.from.is_empty().then(String::new)).collect();
     let ports = rule.ports.iter().filter_map(|port| {
-        let name = if port.protocol.is_empty() { "tcp" } else { &port.protocol };
-        let protocol = ["tcp", "udp", "sctp"].into_iter().find(|it| it.eq_ignore_ascii_case(name))?;
-        let last = port.end_port.filter(|last| *last > port.port).map(|last| format!("-{last}"));
-        Some(format!("{protocol} dport {}{} ", port.port, last.unwrap_or_default()))
+        let protocol = format!("meta l4proto {} ", port.protocol_number()?);
+        Some(match port.range().map(|range| range.into_inner()) {
+            None => protocol,
+            Some((first, last)) if first == last => format!("{protocol}th dport {first} "),
+            Some((first, last)) => format!("{protocol}th dport {first}-{last} "),
+        })
     });
     let ports: Vec<_> = ports.chain(rule.ports.is_empty().then(String::new)).collect();
     ports.iter().flat_map(|port| sources.iter().map(move |source| format!("{port}{source}return"))).collect()
@@ -111,13 +174,15 @@ mod tests {
         assert_eq!(rules(json!({})), ["return"]);
         assert_eq!(rules(json!({ "from": ["1.2.3.4 }; flush ruleset"] })), [""; 0]);
         assert_eq!(rules(json!({ "ports": [{ "protocol": "ip", "port": 1 }] })), [""; 0]);
+        let protocols = json!({ "ports": [{ "protocol": "vrrp" }, { "protocol": "47" }] });
+        assert_eq!(rules(protocols), ["meta l4proto 112 return", "meta l4proto 47 return"]);
         let rule =
             json!({ "from": ["10.0.0.9/8", "10.1.0.0/16", "::1"], "ports": [{ "port": 80, "endPort": 81 }] });
         assert_eq!(
             rules(rule),
             [
-                "tcp dport 80-81 ip saddr { 10.0.0.0/8 } return",
-                "tcp dport 80-81 ip6 saddr { ::1/128 } return"
+                "meta l4proto 6 th dport 80-81 ip saddr { 10.0.0.0/8 } return",
+                "meta l4proto 6 th dport 80-81 ip6 saddr { ::1/128 } return"
             ]
         );
     }
@@ -128,8 +193,10 @@ mod tests {
         let audited =
             from_value(json!({ "audit": true, "close": ["SSH"], "nodePorts": true, "ingress": [{}] }))
                 .unwrap();
-        let alone = script(&[&enforced], None);
-        assert!(script(&[&enforced, &audited], None).starts_with(alone.trim_end_matches("}\n")));
-        assert!(alone.contains("drop") && !script(&[&audited], None).contains("drop"));
+        let alone = script(&[&enforced], &Exemptions::default());
+        assert!(
+            script(&[&enforced, &audited], &Exemptions::default()).starts_with(alone.trim_end_matches("}\n"))
+        );
+        assert!(alone.contains("drop") && !script(&[&audited], &Exemptions::default()).contains("drop"));
     }
 }

@@ -27,6 +27,7 @@ const FRESH: Duration = Duration::from_secs(10);
 #[derive(Default)]
 struct Known {
     api_replied: Option<Instant>,
+    api_replies: u64,
     needed: Option<Instant>,
     withdrawn: bool,
 }
@@ -67,6 +68,11 @@ impl Health {
         is_fresh(known.api_replied)
     }
 
+    /// How often the API server has replied.
+    pub(super) fn api_replies(&self) -> u64 {
+        self.known().api_replies
+    }
+
     pub(super) fn set_withdrawn(&self, withdrawn: bool) {
         self.known().withdrawn = withdrawn;
     }
@@ -81,7 +87,9 @@ impl Health {
             if is_fresh(self.known().needed)
                 && matches!(timeout(RETRY, client.apiserver_version()).await, Ok(Ok(_)))
             {
-                self.known().api_replied = Some(Instant::now());
+                let mut known = self.known();
+                known.api_replied = Some(Instant::now());
+                known.api_replies += 1;
             }
             sleep(RETRY).await;
         }

@@ -1,11 +1,14 @@
 //! Answers ARP and neighbor solicitations for the addresses of LoadBalancer Services.
 //!
 //! The controller lists up to three nodes for each address. The first answers, and each of the others takes over while
-//! all before it are down. Failover thus needs neither the controller nor the API server.
+//! all before it are down. Failover thus needs neither the controller nor the API server. A node reports its takeover,
+//! and the controller then lists it first, so that the address does not move back.
 
+mod conflicts;
 mod health;
 mod links;
 mod peers;
+mod report;
 mod responder;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,17 +18,20 @@ use std::time::Duration;
 
 use crds::keys;
 use tokio::sync::{broadcast, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
+use self::conflicts::Questions;
 pub(crate) use self::health::Health;
 use self::links::Links;
 use self::peers::{Peers, Verdict};
 use self::responder::Responder;
+use crate::base::flags::Flags;
 use crate::host::netlink::Change;
 use crate::kube::load_balancers::{self, Layer2Address};
-use crate::kube::{Reflector, Subscriptions, annotate_node};
+use crate::kube::{Reflector, Subscriptions};
 use crate::node::context::NodeContext;
+use crate::node::daemons::Daemons;
 
 /// The pause before a failed step is repeated, and the time limit of an API request.
 const RETRY: Duration = Duration::from_secs(2);
@@ -34,8 +40,8 @@ pub(crate) struct Layer2 {
     pub(crate) context: NodeContext,
     pub(crate) client: kube::Client,
     pub(crate) health: Health,
-    /// The port of the daemons' health checks.
-    pub(crate) port: u16,
+    pub(crate) flags: Arc<Flags>,
+    pub(crate) daemons: watch::Receiver<Daemons>,
 }
 
 /// The addresses that a node answers for, by subnet.
@@ -47,21 +53,62 @@ fn owned<'a>(
     let first = move |address: &Layer2Address| {
         address.nodes.iter().find(|it| !verdict.down.contains(*it)).is_some_and(|it| it == node)
     };
-    let own = all.filter(move |address| !verdict.withdrawn && first(address));
+    let own = all.filter(move |address| {
+        !verdict.withdrawn && (!verdict.broken || address.nodes.len() == 1) && first(address)
+    });
     own.flat_map(|address| address.ips.iter().map(|ip| (&*address.subnet, *ip)))
+}
+
+/// What the controller asks this node to check.
+fn questions<'a>(all: impl Iterator<Item = &'a Arc<Layer2Address>>, node: &str, links: &Links) -> Questions {
+    let mut questions = Questions::default();
+    for address in all {
+        if address.probers.is_empty() && !address.nodes.is_empty() {
+            questions.served.extend(&address.ips);
+        } else if address.probers.iter().any(|prober| prober == node)
+            && let Some((index, _)) = links.of(&address.subnet)
+        {
+            questions.asked.extend(address.ips.iter().map(|ip| (*ip, index)));
+            questions.subnets.extend(address.ips.iter().map(|ip| (*ip, address.subnet.clone())));
+        }
+    }
+    questions
 }
 
 impl Layer2 {
     pub(crate) async fn run(self, changes: broadcast::Receiver<Change>, cancel: CancellationToken) {
         let vips = Reflector::new("vips").optional();
-        let (verdict, subnets) = (watch::Sender::default(), watch::Sender::new(None));
-        let peers = Peers { context: &self.context, vips: &vips, health: &self.health, port: self.port };
+        let verdict = watch::Sender::<Verdict>::default();
+        let subnets = watch::Sender::new(None);
+        let asked = watch::Sender::default();
+        // The controller waits for a node's probes only if the annotation exists.
+        let detects_conflicts = self.flags.enable_arp_detect_ip_conflict;
+        let probes = watch::Sender::new(None);
+        let list = |text: String| (!text.is_empty()).then_some(text);
+        let reports = futures::future::join3(
+            self.report(keys::LOAD_BALANCER_SUBNETS, subnets.subscribe(), |subnets| list(subnets.clone()?)),
+            self.report(keys::LOAD_BALANCER_PROBES, probes.subscribe(), Clone::clone),
+            self.report(keys::LOAD_BALANCER_REPLACES, verdict.subscribe(), |verdict| {
+                list(Vec::from_iter(verdict.replaced.iter().cloned()).join(","))
+            }),
+        );
+        // What an earlier process reported no longer holds.
+        verdict.send_replace(Verdict::default());
+        probes.send_replace(detects_conflicts.then(String::new));
+        let peers = Peers {
+            context: &self.context,
+            vips: &vips,
+            health: &self.health,
+            flags: &self.flags,
+            daemons: &self.daemons,
+        };
         tokio::select! {
             () = load_balancers::follow(&vips, &self.client, cancel.clone()) => {}
             () = peers.watch(&verdict) => {}
             () = self.health.follow_api(&self.client) => {}
-            () = self.report(subnets.subscribe()) => {}
-            () = self.answer(&vips, verdict.subscribe(), &subnets, changes) => {}
+            () = conflicts::check(&self.context, asked.subscribe(), &probes), if detects_conflicts => {}
+            _ = reports => {}
+            () = self.answer(&vips, verdict.subscribe(), &subnets, &asked, changes) => {}
         }
     }
 
@@ -70,6 +117,7 @@ impl Layer2 {
         vips: &Reflector<Layer2Address>,
         mut verdict: watch::Receiver<Verdict>,
         subnets: &watch::Sender<Option<String>>,
+        asked: &watch::Sender<Questions>,
         mut changes: broadcast::Receiver<Change>,
     ) {
         let NodeContext { node, cluster, host, .. } = &self.context;
@@ -87,6 +135,8 @@ impl Layer2 {
                 let list = Some(links.subnets().collect::<Vec<_>>().join(","));
                 subnets.send_if_modified(|old| std::mem::replace(old, list.clone()) != list);
             }
+            let new = questions(all.objects.values(), node, &links);
+            asked.send_if_modified(|old| std::mem::replace(old, new) != *old);
             let mut wanted: BTreeMap<u32, ([u8; 6], BTreeSet<IpAddr>)> = BTreeMap::new();
             for (subnet, ip) in owned(all.objects.values(), node, &verdict.borrow_and_update().clone()) {
                 if let Some((index, mac)) = links.of(subnet) {
@@ -118,33 +168,6 @@ impl Layer2 {
             }
         }
     }
-
-    /// Tells the controller in which subnets this node can answer.
-    async fn report(&self, mut subnets: watch::Receiver<Option<String>>) {
-        let NodeContext { node, cluster, .. } = &self.context;
-        let mut nodes = cluster.nodes.subscribe();
-        loop {
-            let (wanted, own) =
-                (subnets.borrow_and_update().clone(), cluster.nodes.object(&node.as_str().into()));
-            if let Some((wanted, own)) = wanted.zip(own)
-                && own.annotation(keys::LOAD_BALANCER_SUBNETS).unwrap_or_default() != wanted
-            {
-                let write = annotate_node(&self.client, node, keys::LOAD_BALANCER_SUBNETS, &wanted);
-                if !matches!(timeout(RETRY, write).await, Ok(Ok(()))) {
-                    tracing::warn!(
-                        "failed to write the annotation {}; retrying",
-                        keys::LOAD_BALANCER_SUBNETS
-                    );
-                    sleep(RETRY).await;
-                    continue;
-                }
-            }
-            tokio::select! {
-                _ = subnets.changed() => {}
-                _ = nodes.changed() => {}
-            }
-        }
-    }
 }
 
 #[cfg(test)]
@@ -157,7 +180,11 @@ mod tests {
         let address =
             [Arc::new(Layer2Address { ips: vec![[192, 0, 2, 1].into()], nodes, ..Default::default() })];
         let answering = |down: &[&str], withdrawn| {
-            let verdict = Verdict { down: down.iter().map(|it| (*it).into()).collect(), withdrawn };
+            let verdict = Verdict {
+                down: down.iter().map(|it| (*it).into()).collect(),
+                withdrawn,
+                ..Verdict::default()
+            };
             Vec::from_iter(
                 ["a", "b", "c", "d"]
                     .into_iter()

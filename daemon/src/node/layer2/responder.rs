@@ -11,7 +11,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::host::sys::{ArpSocket, gratuitous_arp, neighbor_reply, unsolicited_neighbour_advertisement};
+use crate::host::sys::{
+    ArpSocket, gratuitous_arp, gratuitous_arp_reply, neighbor_reply, unsolicited_neighbour_advertisement,
+};
 
 /// Announcements are repeated, since they can be lost, and Linux ignores one within a second of its last update.
 const ANNOUNCEMENTS: u8 = 5;
@@ -92,10 +94,13 @@ async fn announce(socket: &ArpSocket, (index, mac): (u32, [u8; 6]), mut wanted: 
             }
             if *left > 0 && *due <= now {
                 (*left, *due) = (*left - 1, now + INTERVAL);
-                let _ = socket.send(&match ip {
-                    IpAddr::V4(ip) => gratuitous_arp(mac, ip),
-                    IpAddr::V6(ip) => unsolicited_neighbour_advertisement(mac, ip),
-                });
+                let frames = match ip {
+                    IpAddr::V4(ip) => vec![gratuitous_arp(mac, ip), gratuitous_arp_reply(mac, ip)],
+                    IpAddr::V6(ip) => vec![unsolicited_neighbour_advertisement(mac, ip)],
+                };
+                for frame in frames {
+                    let _ = socket.send(&frame);
+                }
             }
         }
         let next = all.values().filter(|(left, ..)| *left > 0).map(|(_, due, _)| *due).min();
