@@ -31,7 +31,7 @@ pub(super) struct Port {
     /// Whether a pod's status has an address.
     pub(super) has_ip: bool,
     /// A node's own addresses.
-    internal_ips: Vec<IpAddr>,
+    pub(super) internal_ips: Vec<IpAddr>,
 }
 
 impl Port {

@@ -3,6 +3,7 @@
 
 mod endpoint;
 mod explain;
+mod host_firewall;
 mod logical;
 mod nodes;
 mod packet;
@@ -189,7 +190,7 @@ fn arrive(cluster: &Cluster, report: &mut Report, received: &Packet<'_>, target:
         report.hops.push(Hop::new("Node", &target.node, format!("reached from node {}", source.node)));
     }
     if target.kind == "Node" {
-        return Ok(());
+        return host_firewall::check(cluster, report, received, target);
     }
     if target.address(crds::keys::IP_ADDRESS, received.to.is_ipv6()) != Some(received.to)
         && let Some(end) = tenants::through_gateway(cluster, target, received, &mut report.hops)?
