@@ -253,6 +253,10 @@ fn load_balancer(cluster: &Cluster, vip: &str, lines: &mut Lines) -> Result<()> 
     lines.extend(
         value(keys::LAYER2_NODES).map(|nodes| ("ARP", format!("by the first node that is up of {nodes}"))),
     );
+    lines.extend(
+        value(keys::LAYER2_PROBERS)
+            .map(|nodes| ("ARP", format!("waits for {nodes} to check that no host has the address"))),
+    );
     lines.extend(value(keys::BGP_NODES).map(|nodes| ("BGP", format!("from {nodes}"))));
     Ok(())
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use crds::{keys, names, net};
 
 use super::compiled::Kind;
+use super::host_addresses;
 use super::owner::GeneratedFor;
 use super::settings::PoolSettings;
 use super::watched::{EXTERNAL_SETTINGS, Meta, Object, Protocol, ServiceSpec};
@@ -27,8 +28,16 @@ pub(crate) enum Link {
     Qos(Arc<str>),
     /// The VPC whose egress it steers, whose DNS it serves, or whose router serves it; empty for the default VPC.
     Vpc(Arc<str>),
-    /// The EIP of a pod, or an external address of a Service.
+    /// The EIP of a pod, an external address of a Service, or one of a node's [`host_addresses`].
     Address(IpAddr),
+    /// Every node. Unlike the list of nodes, this link follows their [`host_addresses`].
+    HostAddresses,
+    /// The MAC of a host that has answered a node's probe.
+    HostMac(Arc<str>),
+    /// An address that a node has found free.
+    FreeAddress(IpAddr),
+    /// A node that probes addresses on request.
+    Prober,
     /// A name in OVN, where dashes and dots are the same.
     DotForm(Arc<str>),
     // The constants and functions below describe the remaining variants.
@@ -140,7 +149,12 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
             links.extend(meta.labels.get(keys::OWNER_UID_LABEL).cloned().map(Link::Owner));
             links.extend(meta.annotations.get(keys::EIP).into_iter().flat_map(|text| addresses(text)));
         }
-        Object::Node(_) => {
+        Object::Node(node) => {
+            links.push(Link::HostAddresses);
+            links.extend(host_addresses::all(node).map(Link::Address));
+            links.extend(host_addresses::found_taken(node).map(|(_, mac)| Link::HostMac(mac.into())));
+            links.extend(host_addresses::found_free(node).map(Link::FreeAddress));
+            links.extend(meta.annotations.contains_key(keys::LOAD_BALANCER_PROBES).then_some(Link::Prober));
             if meta.annotations.contains_key(keys::EXTERNAL_GW_CONFIG) {
                 links.push(Link::Gateway(EXTERNAL_SETTINGS.into()));
             }

@@ -277,10 +277,14 @@ impl Stores {
 
     fn link(&mut self, old: Option<&Object>, new: Option<&Object>, same: bool) {
         let [before, after] = [old, new].map(|object| object.map(|it| self.links(it)).unwrap_or_default());
-        let changed = !same || before != after;
+        // A free address concerns one Service, and not all that the node announces.
+        let is_general = |link: &&Link| !matches!(link, Link::FreeAddress(_));
+        let all_changed = !same || before.iter().filter(is_general).ne(after.iter().filter(is_general));
+        let some_changed = before != after;
         for (object, links, add) in [(old, before, false), (new, after, true)] {
             let Some(object) = object else { continue };
             for link in links {
+                let changed = all_changed || (some_changed && !is_general(&&link));
                 self.changed.extend(changed.then(|| StoreKey::Linked(object.kind(), link.clone())));
                 let key = (object.kind(), link);
                 let objects = self.linked.entry(key.clone()).or_default();

@@ -13,6 +13,7 @@ use super::allocations::Owner;
 use super::ip_requests::Requested;
 use super::{ByName, Views, World};
 use crate::ipam::{Error, Family, Request, mac};
+use crate::model::host_addresses;
 use crate::model::owner::GeneratedFor;
 use crate::model::projected::{Allocation, VipView};
 use crate::model::watched::{StringMap, Vip};
@@ -408,6 +409,8 @@ impl World {
         if GeneratedFor::of(&vip.meta).is_some() {
             let text = |key| vip.meta.annotations.get(key).filter(|text| !text.is_empty());
             request = request.with_annotations(None, None, text(keys::IP_FAMILY).map(|text| &**text))?;
+            request.avoid =
+                Arc::new(self.nodes.values().flat_map(|node| host_addresses::all(&node.object)).collect());
             request.pools.extend(text(keys::IP_POOL).map(|pool| (subnet_of(vip).into(), vec![pool.clone()])));
         }
         let mac = Some(spec.mac_address.as_str()).filter(|text| !text.is_empty() && published.is_none());

@@ -51,11 +51,12 @@ impl<'a> Service<'a> {
     /// `home` is `None` if no VPC serves the Service.
     pub(super) fn load_balancer(&mut self, meta: &Meta, home: Option<Home<'_>>) {
         let (view, spec) = (self.view, self.spec);
-        let name = || Arc::<str>::from(format!("service-{}", spec.uid));
+
         let Some(asked) = spec.load_balancer.as_deref() else {
             return self.mark(None);
         };
-        let (name, pools) = (name(), self.pools(asked));
+        let name = self.vip_name();
+        let pools = self.pools(asked);
         let vip = view.stores().named::<Vip>(&name);
         let marked = spec.vip.as_ref() == Some(&name);
         if report::readable(view, &[Kind::Vip]).is_err()
@@ -67,6 +68,20 @@ impl<'a> Service<'a> {
         let held = vip.zip(state.as_ref().and_then(|vip| vip.lease.clone())).and_then(|(vip, allocation)| {
             Some(Held { pool: pools::of_vip(view, &vip.meta, &allocation.subnet)?, allocation })
         });
+        let reference = ObjectRef::cluster(Kind::Vip, name.clone());
+        if let Some(key) = asked.foreign_pool
+            && asked.pool.is_none()
+        {
+            self.report(
+                rows::NO_EFFECT,
+                &format!("annotation {key} has no effect; use {}", keys::LOAD_BALANCER_POOL),
+            );
+        }
+        let conflict = held.iter().flat_map(|held| held.allocation.ips()).find_map(|ip| self.conflict(ip));
+        if let Some((conflict, vip)) = conflict.zip(state.as_ref()) {
+            self.report(NOT_ALLOCATED, &format!("{conflict}, so the Service cannot have it"));
+            return rows::kube(&mut self.facts, &reference, &vip.uid, Gate::Now, Fields::Absent);
+        }
         let chosen = match home {
             Some((vpc, _)) => self.choose(meta, (asked, &pools), vpc, held.as_ref()),
             None => problem(NOT_ALLOCATED, "no VPC serves the Service; see its other events"),
@@ -76,7 +91,7 @@ impl<'a> Service<'a> {
                 if held.is_some() { "the Service keeps its address" } else { "the Service has no address" };
             self.report(&problem.reason, &format!("{}; {effect}", problem.message));
         }
-        let reference = ObjectRef::cluster(Kind::Vip, name.clone());
+
         match (chosen, held) {
             (Ok(None) | Err(_), Some(held)) => self.serve(meta, (&reference, asked), home, &held),
             // A Vip's addresses cannot change.
@@ -84,7 +99,8 @@ impl<'a> Service<'a> {
                 rows::kube(&mut self.facts, &reference, &vip.uid, Gate::Now, Fields::Absent);
             }
             (Ok(Some(choice)), _) => {
-                let announcers = home.map(|(vpc, _)| self.announcers(vpc, &choice.pool)).unwrap_or_default();
+                let announcers =
+                    home.map(|(vpc, _)| self.announcers(vpc, &choice.pool, choice.ips)).unwrap_or_default();
                 self.state_vip(meta, &reference, &choice, &announcers);
                 if let Some(AllocationStatus::Refused(_, message)) = state.map(|vip| view.lease(&vip.port)) {
                     self.report(NOT_ALLOCATED, &message);
@@ -97,6 +113,10 @@ impl<'a> Service<'a> {
             (_, None) if marked => self.publish(&[]),
             (_, None) => {}
         }
+    }
+
+    pub(super) fn vip_name(&self) -> Arc<str> {
+        format!("service-{}", self.spec.uid).into()
     }
 
     pub(super) fn report(&mut self, reason: &str, message: &str) {
@@ -139,7 +159,7 @@ impl<'a> Service<'a> {
         ours
     }
 
-    fn families(&self) -> impl Iterator<Item = Family> + Clone + use<'a> {
+    pub(super) fn families(&self) -> impl Iterator<Item = Family> + Clone + use<'a> {
         self.spec.cluster_ips.iter().map(Family::of)
     }
 
@@ -194,7 +214,8 @@ impl<'a> Service<'a> {
         let legacy = self.kube_ovn_deployment(asked).is_some();
         let is_free = |pool: &Pool<'_>, ip| {
             let own = |port: &Arc<str>| held.is_some_and(|held| held.allocation.port == *port);
-            legacy || view.holder(&pool.subnet_name, ip).as_ref().is_none_or(own)
+            self.conflict(ip).is_none()
+                && (legacy || view.holder(&pool.subnet_name, ip).as_ref().is_none_or(own))
         };
         // The addresses in the status survive a lost Vip, an added family, and a migration.
         let former = |pool: &Pool<'_>| {
@@ -214,6 +235,9 @@ impl<'a> Service<'a> {
                     format!("no pool that the Service may use has the address {first}"),
                 );
             };
+            if let Some(conflict) = wanted.iter().find_map(|ip| self.conflict(ip)) {
+                return problem(NOT_ALLOCATED, format!("the requested address {conflict}"));
+            }
             if let Some(taken) = wanted.iter().find(|ip| !is_free(pool, *ip)) {
                 return problem(NOT_ALLOCATED, format!("the requested address {taken} is in use"));
             }
@@ -298,9 +322,13 @@ impl<'a> Service<'a> {
         home: Option<Home<'_>>,
         held: &Held<'a>,
     ) {
-        let announcers = home.map(|(vpc, _)| self.announcers(vpc, &held.pool)).unwrap_or_default();
+        let announcers =
+            home.map(|(vpc, _)| self.announcers(vpc, &held.pool, held.ips())).unwrap_or_default();
         self.state_vip(meta, vip, &Choice { pool: held.pool.clone(), ips: held.ips() }, &announcers);
         self.mark(Some(&vip.name));
+        if announcers.probers.is_some() {
+            return;
+        }
         let by_nodes = home.is_some_and(|(vpc, _)| *vpc == self.view.config().cluster_router);
         if let Some(home) = home.filter(|(vpc, _)| !by_nodes && held.pool.serves(self.view, vpc)) {
             self.serve_on_router(home, &held.allocation, &asked.source_ranges);
@@ -327,7 +355,7 @@ impl<'a> Service<'a> {
             [Family::V6] => "ipv6",
             _ => "",
         };
-        let body = json!({
+        let mut body = json!({
             "metadata": {
                 "labels": { keys::LOAD_BALANCER_LABEL: "true" },
                 "annotations": {
@@ -343,6 +371,9 @@ impl<'a> Service<'a> {
             },
             "spec": { "subnet": pool.subnet_name, "v4ip": text(ips.v4), "v6ip": text(ips.v6) },
         });
+        if let Some(probers) = &nodes.probers {
+            body["metadata"]["annotations"][keys::LAYER2_PROBERS] = probers.join(",").into();
+        }
         self.facts.kube.push(KubeFact {
             object: vip.clone(),
             uid: None,

@@ -3,6 +3,7 @@
 mod announce;
 mod backends;
 mod budget;
+mod conflicts;
 mod load_balancer;
 pub(super) mod pools;
 mod router;

@@ -1,5 +1,6 @@
 //! The Subnets and IPPools from which LoadBalancer Services get addresses.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -9,10 +10,11 @@ use crds::net::{self, Family, IpRange};
 use crate::compile::view::View;
 use crate::compile::vpc::external;
 use crate::model::compiled::{Kind, ObjectRef};
-use crate::model::links;
+use crate::model::host_addresses;
+use crate::model::links::{self, Link};
 use crate::model::projected::SubnetView;
 use crate::model::settings::{Modes, PoolSettings};
-use crate::model::watched::{Meta, Object};
+use crate::model::watched::{Meta, Node, Object};
 
 #[derive(Clone)]
 pub(in crate::compile) struct Pool<'a> {
@@ -149,14 +151,9 @@ impl<'a> Pool<'a> {
     pub(super) fn contains(&self, view: &dyn View, ip: IpAddr, excluded: bool) -> bool {
         let spec = &self.subnet.spec;
         let reserved = spec.exclude_ips.iter().filter(|_| !excluded).chain(&spec.vips);
-        let is_node = |name: &Arc<str>| {
-            view.node(name)
-                .is_some_and(|node| net::DualIps { v4: node.ipv4, v6: node.ipv6 }.iter().any(|own| own == ip))
-        };
         net::parse_dual_cidrs(&spec.cidr_block).is_ok_and(|nets| nets.contains(&ip))
             && !reserved.flat_map(|text| IpRange::parse(text)).any(|range| range.contains(&ip))
             && view.pool_of(&self.subnet_name, ip).as_ref() == self.ip_pool()
-            && !view.node_names().iter().any(is_node)
     }
 
     pub(super) fn has_room(&self, view: &dyn View, family: Family) -> bool {
@@ -168,7 +165,14 @@ impl<'a> Pool<'a> {
             Family::V4 => (usage.v4_available, usage.v4_using),
             Family::V6 => (usage.v6_available, usage.v6_using),
         };
+        let hosts =
+            view.stores().linked::<Node>(Link::HostAddresses).flat_map(|node| host_addresses::all(node));
+        let unusable = BTreeSet::from_iter(hosts.filter(|ip| {
+            Family::of(ip) == family
+                && self.contains(view, *ip, false)
+                && view.holder(&self.subnet_name, *ip).is_none()
+        }));
         // A new pool is not counted yet. If it is full after all, the Vip says so.
-        available > 0 || used == 0
+        available > unusable.len() as u128 || (available == 0 && used == 0)
     }
 }

@@ -41,7 +41,13 @@ impl Decoder {
             let typed = status.addresses.iter().flatten().filter(|typed| typed.is(kind));
             typed.filter_map(|typed| typed.address.as_deref()).map(Into::into).collect()
         };
-        Ok(Node { meta, internal_ips: addresses("InternalIP"), external_ips: addresses("ExternalIP"), ready })
+        Ok(Node {
+            meta,
+            internal_ips: addresses("InternalIP"),
+            external_ips: addresses("ExternalIP"),
+            ready,
+            network_unavailable: status.is_true("NetworkUnavailable"),
+        })
     }
 
     pub(crate) fn config_map(&mut self, meta: Meta, raw: &Raw<'_>) -> Result<ConfigMap, BadObject> {

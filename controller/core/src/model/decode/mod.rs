@@ -80,6 +80,8 @@ fn wanted_annotation(key: &str) -> bool {
         || key.starts_with("k8s.")
         || key.contains("multus")
         || key == crds::keys::MIGRATION_JOB
+        || service::FOREIGN_ADDRESSES.contains(&key)
+        || service::FOREIGN_POOLS.contains(&key)
 }
 
 /// An object whose spec and status are still JSON text.

@@ -18,6 +18,15 @@ use crate::model::watched::{
 
 /// Label of Services that another proxy serves.
 const PROXY_NAME: &str = "service.kubernetes.io/service-proxy-name";
+/// The annotations with which MetalLB and Cilium pin a Service's addresses.
+pub(super) const FOREIGN_ADDRESSES: [&str; 4] = [
+    "metallb.io/loadBalancerIPs",
+    "metallb.universe.tf/loadBalancerIPs",
+    "lbipam.cilium.io/ips",
+    "io.cilium/lb-ipam-ips",
+];
+/// The annotations that name a pool of MetalLB.
+pub(super) const FOREIGN_POOLS: [&str; 2] = ["metallb.io/address-pool", "metallb.universe.tf/address-pool"];
 
 #[derive(Default, Deserialize)]
 struct WireSlice {
@@ -58,7 +67,8 @@ fn load_balancer(
             .filter(|value| !value.is_empty())
             .map(Arc::<str>::from)
     };
-    let annotated = annotation(keys::LOAD_BALANCER_IPS);
+    let annotated =
+        annotation(keys::LOAD_BALANCER_IPS).or_else(|| FOREIGN_ADDRESSES.into_iter().find_map(annotation));
     let asked = spec
         .load_balancer_ip
         .as_deref()
@@ -71,6 +81,7 @@ fn load_balancer(
         by_class: class.is_some(),
         ips: asked.map(crds::spelling::address).filter(|text| !text.is_empty()).map(Into::into).collect(),
         pool: annotation(keys::LOAD_BALANCER_POOL),
+        foreign_pool: FOREIGN_POOLS.into_iter().find(|key| annotation(key).is_some()),
         provider: annotation(keys::ATTACHMENT_PROVIDER)
             .map(|provider| (provider.clone(), annotation(&keys::pod_key(&provider, "logical_switch")))),
         source_ranges: spec.load_balancer_source_ranges.clone().unwrap_or_default(),

@@ -225,10 +225,14 @@ impl WireTyped {
 impl WireNodeStatus {
     /// Pods have the same condition.
     pub(super) fn is_ready(&self) -> bool {
+        self.is_true("Ready")
+    }
+
+    pub(super) fn is_true(&self, condition: &str) -> bool {
         self.conditions
             .iter()
             .flatten()
-            .any(|typed| typed.is("Ready") && typed.status.as_deref() == Some("True"))
+            .any(|typed| typed.is(condition) && typed.status.as_deref() == Some("True"))
     }
 }
 

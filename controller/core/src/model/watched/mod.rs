@@ -73,6 +73,7 @@ impl Meta {
             keys::GATEWAY_CONFIG,
             keys::IP_ADDRESS,
             keys::IPSEC,
+            keys::LOAD_BALANCER_PROBES,
             keys::LOAD_BALANCER_SUBNETS,
             keys::MAC_ADDRESS,
             keys::PORT_NAME,
@@ -170,6 +171,9 @@ pub(crate) struct Node {
     pub(crate) external_ips: Vec<Arc<str>>,
     /// Condition Ready is True.
     pub(crate) ready: bool,
+    /// Condition NetworkUnavailable is True.
+    #[serde(default)]
+    pub(crate) network_unavailable: bool,
 }
 
 /// A namespace.

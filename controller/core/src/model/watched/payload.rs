@@ -44,7 +44,7 @@ macro_rules! plain_payloads {
         })*
     };
 }
-plain_payloads!(Pod: node phase ready agent_image, Node: meta.labels internal_ips external_ips, Namespace:, Workload: image, Nad: kind, Vm:, Migration:);
+plain_payloads!(Pod: node phase ready agent_image, Node: meta.labels internal_ips external_ips network_unavailable, Namespace:, Workload: image, Nad: kind, Vm:, Migration:);
 
 impl<S: PartialEq> Payload for Parsed<S> {
     fn meta(&self) -> &Meta {

@@ -84,9 +84,11 @@ pub struct ServiceSpec {
 pub(crate) struct LoadBalancer {
     /// It has Weir's class.
     pub(crate) by_class: bool,
-    /// `loadBalancerIP` and the annotation `load_balancer_ips`.
+    /// `loadBalancerIP` and the annotation `load_balancer_ips`, or else MetalLB's or Cilium's.
     pub(crate) ips: Vec<String>,
     pub(crate) pool: Option<Arc<str>>,
+    /// The key of an annotation that names a pool of MetalLB.
+    pub(crate) foreign_pool: Option<&'static str>,
     /// Kube-OVN's `attachmentprovider`, and that provider's `logical_switch`.
     pub(crate) provider: Option<(Arc<str>, Option<Arc<str>>)>,
     pub(crate) source_ranges: Vec<String>,

@@ -46,6 +46,10 @@ pub(super) fn expose(bench: &mut Bench, name: &str, body: Value) -> Option<Strin
 }
 
 fn announcers(bench: &Bench, name: &str) -> BTreeSet<String> {
+    in_order(bench, name).into_iter().collect()
+}
+
+fn in_order(bench: &Bench, name: &str) -> Vec<String> {
     let vip =
         cluster(Kind::Vip, bench.api.annotation(&service(name), crds::keys::LOAD_BALANCER_VIP).unwrap());
     bench
@@ -184,4 +188,79 @@ fn a_custom_vpc_serves_the_address_on_its_router() {
     delete(&mut bench, &pool());
     // The port keeps this option after any NAT rule.
     assert_eq!(all_rows(&bench).replace(r#""nat-addresses": "router", "#, ""), empty);
+}
+
+#[test]
+fn an_address_stays_with_the_node_that_answers() {
+    let mut bench = with_pool();
+    expose(&mut bench, "a", json!({}));
+    let [first, second]: [String; 2] = in_order(&bench, "a").try_into().unwrap();
+    let report = |bench: &mut Bench, node: &str, annotations| {
+        annotate(bench, &cluster(Kind::Node, node), annotations);
+        in_order(bench, "a").remove(0)
+    };
+    assert_eq!(report(&mut bench, &first, json!({ "load_balancer_subnets": "!lan" })), second);
+    assert_eq!(report(&mut bench, &first, json!({ "load_balancer_subnets": "lan" })), second);
+    assert_eq!(report(&mut bench, &first, json!({ "load_balancer_replaces": second })), first);
+    assert_eq!(report(&mut bench, &second, json!({ "load_balancer_replaces": first })), first);
+    assert_quiet(&mut bench);
+
+    let conditions = ["Ready", "NetworkUnavailable"].map(|name| json!({ "type": name, "status": "True" }));
+    edit(&mut bench, &cluster(Kind::Node, &first), json!({ "status": { "conditions": conditions } }));
+    assert_eq!(in_order(&bench, "a"), [second]);
+}
+
+#[test]
+fn a_service_neither_gets_nor_keeps_a_tunnel_address() {
+    let mut bench = with_pool();
+    let node = cluster(Kind::Node, "n-1");
+    annotate(&mut bench, &node, json!({ "tunnel_ips": "192.0.2.240" }));
+    assert_eq!(expose(&mut bench, "pinned", json!({ "spec": { "loadBalancerIP": "192.0.2.240" } })), None);
+    assert_warning(&bench, &service("pinned"), "in use by a node");
+    delete(&mut bench, &service("pinned"));
+    assert_eq!(expose(&mut bench, "a", json!({})).unwrap(), "192.0.2.241");
+
+    annotate(&mut bench, &node, json!({ "tunnel_ips": "192.0.2.240,192.0.2.241" }));
+    bench.pass(5_000);
+    assert_eq!(address_of(&bench, &service("a")), None);
+    annotate(&mut bench, &node, json!({ "tunnel_ips": "192.0.2.241" }));
+    bench.pass(5_000);
+    assert_eq!(address_of(&bench, &service("a")).unwrap(), "192.0.2.240");
+    assert_quiet(&mut bench);
+}
+
+#[test]
+fn a_new_address_waits_for_a_probe() {
+    let mut bench = with_pool();
+    let report = |bench: &mut Bench, results: &str| {
+        annotate(bench, &cluster(Kind::Node, "n-1"), json!({ "load_balancer_probes": results }));
+        bench.pass(5_000);
+        address_of(bench, &service("a"))
+    };
+    report(&mut bench, "");
+    assert_eq!(expose(&mut bench, "a", json!({})), None);
+    assert_eq!(announcers(&bench, "a"), [].into());
+    assert_eq!(report(&mut bench, "192.0.2.240=02:00:00:00:00:01"), None);
+    assert_eq!(report(&mut bench, "192.0.2.240=02:00:00:00:00:01,192.0.2.241").unwrap(), "192.0.2.241");
+    assert_eq!(report(&mut bench, "192.0.2.241=02:00:00:00:00:01").unwrap(), "192.0.2.241");
+    assert_quiet(&mut bench);
+}
+
+#[test]
+fn the_annotations_of_metallb_and_cilium_pin_an_address() {
+    let mut bench = with_pool();
+    for key in [
+        "metallb.io/loadBalancerIPs",
+        "metallb.universe.tf/loadBalancerIPs",
+        "lbipam.cilium.io/ips",
+        "io.cilium/lb-ipam-ips",
+    ] {
+        let annotations = json!({ key: "192.0.2.241", "metallb.io/address-pool": "old" });
+        assert_eq!(
+            expose(&mut bench, "a", json!({ "metadata": { "annotations": annotations } })).unwrap(),
+            "192.0.2.241"
+        );
+        assert_warning(&bench, &service("a"), "use ovn.kubernetes.io/load_balancer_pool");
+        delete(&mut bench, &service("a"));
+    }
 }

@@ -1,0 +1,33 @@
+//! The addresses that nodes have or have found on other hosts. No LoadBalancer Service gets one of them.
+
+use std::net::IpAddr;
+
+use crds::keys;
+
+use super::watched::Node;
+
+fn entries<'a>(node: &'a Node, key: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    node.meta.annotations.get(key).into_iter().flat_map(|list| list.split(',')).map(str::trim)
+}
+
+/// A node's InternalIPs and tunnel addresses.
+pub(crate) fn internal(node: &Node) -> impl Iterator<Item = IpAddr> {
+    node.internal_ips.iter().map(|text| &**text).chain(entries(node, keys::TUNNEL_IPS)).flat_map(str::parse)
+}
+
+/// The addresses for which a node's probes got no answer.
+pub(crate) fn found_free(node: &Node) -> impl Iterator<Item = IpAddr> {
+    entries(node, keys::LOAD_BALANCER_PROBES).flat_map(str::parse)
+}
+
+/// The addresses for which they got one, each with the MAC of its host.
+pub(crate) fn found_taken(node: &Node) -> impl Iterator<Item = (IpAddr, &str)> {
+    let pairs = entries(node, keys::LOAD_BALANCER_PROBES).filter_map(|entry| entry.split_once('='));
+    pairs.filter_map(|(ip, mac)| Some((ip.parse().ok()?, mac)))
+}
+
+/// All addresses that a node has or has found taken.
+pub(crate) fn all(node: &Node) -> impl Iterator<Item = IpAddr> {
+    let external = node.external_ips.iter().filter_map(|text| text.parse().ok());
+    internal(node).chain(external).chain(found_taken(node).map(|(ip, _)| ip))
+}
