@@ -12,7 +12,7 @@ NEXTEST := scripts/nextest.sh run --workspace
 # What `make e2e` runs: modules, MODULE::PREFIX, or @PART of tests/e2e/plan.txt.
 E2E_FILES ?= @test
 # The parts of `make test-extended`. Each is a target test-PART.
-PARTS ?= features combined faults ipv4 ipv6 start ha nodes overload upgrade migrate package kernel datapath ipsec evpn ovn secondary kubevirt interconnection storage
+PARTS ?= features combined faults ipv4 ipv6 start ha nodes overload upgrade migrate package kernel datapath ipvs ipsec evpn ovn secondary kubevirt interconnection storage
 # The default SUITEs are those of docs/reference/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol services networking cyclonus1 cyclonus2 anp cnp
 # The daemon tests that depend on the datapath, for `make test-kernel`.
@@ -42,7 +42,7 @@ export CARGO_TERM_COLOR ?= never
 # An error's context says where it arose; a backtrace would bury it.
 export RUST_LIB_BACKTRACE ?= 0
 
-.PHONY: $(LIFECYCLE) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-datapath test-ipsec test-evpn build check-unit doctests site
+.PHONY: $(LIFECYCLE) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-datapath test-ipvs test-ipsec test-evpn build check-unit doctests site
 .PHONY: bench-programs release image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
@@ -142,7 +142,7 @@ test-ipv4 test-ipv6: test-%: $(LAB) tools
 $(LIFECYCLE): test-%: $(LAB) tools
 	@$(NEXTEST) --profile lab --test lifecycle --no-capture $*::
 
-test-datapath test-ipsec test-evpn: test-%: $(LAB) tools
+test-datapath test-ipvs test-ipsec test-evpn: test-%: $(LAB) tools
 	@$(NEXTEST) --profile lab --test lifecycle --no-capture kernel::$*::
 
 test-ovn: NEXT_OVN := $(or $(OVN),sid)

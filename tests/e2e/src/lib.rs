@@ -12,6 +12,7 @@ pub mod databases;
 pub mod debian;
 pub mod document;
 pub mod drops;
+pub mod exposed;
 pub mod fixture;
 pub mod flow;
 pub mod frames;

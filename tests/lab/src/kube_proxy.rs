@@ -88,6 +88,7 @@ fn configuration(lab: &Lab, node: &Node, mode: impl Serialize) -> Value {
         "apiVersion": "kubeproxy.config.k8s.io/v1alpha1",
         "kind": "KubeProxyConfiguration",
         "mode": mode,
+        "ipvs": {"strictARP": true},
         "clusterCIDR": lab.plan.family.join(POD_CIDR.0, POD_CIDR.1),
         "hostnameOverride": node.name,
         "clientConnection": {"kubeconfig": format!("{INSIDE}/etc/kube-proxy.kubeconfig")},

@@ -3,6 +3,7 @@
 mod datapath;
 mod evpn;
 mod ipsec;
+mod ipvs;
 mod pings;
 
 use std::collections::BTreeMap;

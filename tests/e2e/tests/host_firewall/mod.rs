@@ -1,5 +1,8 @@
 //! `examples/host-firewall.yaml`, first audited and then as a firewall that allows nothing.
 
+mod everyday;
+mod keepalived;
+
 use anyhow::{Result, ensure};
 use e2e::cluster::Cluster;
 use e2e::databases::ko;
