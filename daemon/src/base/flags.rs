@@ -119,7 +119,7 @@ pub struct Flags {
     /// Enable MAC learning fallback on provider bridges.
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub mac_learning_fallback: bool,
-    /// Detect IP conflicts by ARP before attaching a pod to an underlay subnet.
+    /// Detect IP conflicts by ARP before attaching a pod to an underlay subnet, and before a Service gets an address.
     #[arg(long, value_parser = go_bool, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub enable_arp_detect_ip_conflict: bool,
     /// Create pod ports before their CNI ADD arrives (Weir only).
