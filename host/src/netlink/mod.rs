@@ -4,6 +4,7 @@
 //! leave this module.
 
 mod addr;
+mod dns_queue;
 mod error;
 mod exact;
 mod hints;
@@ -13,6 +14,7 @@ mod monitor;
 mod neigh;
 mod netfilter;
 mod owned_nat;
+mod owned_table;
 mod peer;
 mod place;
 mod queue;
@@ -24,6 +26,7 @@ mod types;
 pub(crate) mod wire;
 
 pub use addr::Address;
+pub use dns_queue::{DnsQueue, QueuedPacket};
 pub use error::{Error, Result};
 pub use exact::{Carried, ExactAddress, ExactRoute, Placed};
 pub use hints::{ALL_LINKS, Hints};

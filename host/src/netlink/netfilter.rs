@@ -18,8 +18,14 @@ const GENERATION: u16 = 1;
 /// `CTA_*`.
 const ORIGINAL: u16 = 1;
 const REPLY: u16 = 2;
+const STATUS: u16 = 3;
+const PROTOCOL_STATE: u16 = 4;
+const MARK: u16 = 8;
 const ID: u16 = 12;
 const ZONE: u16 = 18;
+/// `IPS_SEEN_REPLY` and `TCP_CONNTRACK_ESTABLISHED`.
+const SEEN_REPLY: u32 = 2;
+const ESTABLISHED: u8 = 3;
 /// `NLA_F_NESTED`.
 const NESTED: u16 = 0x8000;
 
@@ -96,6 +102,24 @@ impl Netfilter {
             generation = id.map_or(0, u32::from_be_bytes);
         })?;
         Ok(generation)
+    }
+
+    /// Calls `each` with the entries that have had a reply and are not closing, and with their marks.
+    ///
+    /// # Errors
+    /// If the netlink request fails.
+    pub fn open_flows(&self, mut each: impl FnMut(Flow, u32)) -> Result<()> {
+        self.request("list conntrack entries", GET_FLOWS, NLM_F_DUMP, &[0; 4], |_, body| {
+            let number =
+                |kind| attribute(body, kind).and_then(|it| it.try_into().ok()).map_or(0, u32::from_be_bytes);
+            let tcp_state = attribute(body, PROTOCOL_STATE).and_then(|it| attribute(attribute(it, 1)?, 1));
+            if number(STATUS) & SEEN_REPLY != 0
+                && tcp_state.is_none_or(|state| state == [ESTABLISHED])
+                && let Some(flow) = Flow::parse(body)
+            {
+                each(flow, number(MARK));
+            }
+        })
     }
 
     /// Deletes the entries of both families that `stale` selects, and returns their number.
