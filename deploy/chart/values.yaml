@@ -187,6 +187,8 @@ agent:
   kubeProxyReplacement: false
   # The DNS servers that pods use, for policies with domain names. Empty selects the Service labelled k8s-app=kube-dns.
   clusterDNS: []
+  # The least time in seconds for which such a policy allows an address, for clients that cache beyond the TTL.
+  domainMinTTL: 0
   # The name of Weir's file in hostPaths.cniConf; 01-kube-ovn.conflist if empty. The runtime uses the first by name.
   cniConfName: ""
   # The content of that file.

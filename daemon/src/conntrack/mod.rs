@@ -5,7 +5,6 @@
 
 mod stale;
 mod translations;
-mod userspace;
 mod zones;
 
 use std::path::PathBuf;
@@ -20,6 +19,7 @@ use crate::kube::rules::RuleWatches;
 use crate::kube::services::ProxyWatches;
 use crate::kube::{Cluster, SubnetView};
 use crate::ovs::Ovs;
+use crate::ovs::conntrack::userspace;
 
 /// The pauses between passes double from the first to the second. OVN may apply a change after this node has seen it,
 /// and until then a deleted entry comes back as it was.

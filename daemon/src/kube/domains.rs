@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use crds::{DnsNameResolverStatus, ResolvedAddress, keys};
 use k8s_openapi::api::core::v1::Service;
@@ -76,6 +77,7 @@ impl Resolver {
 /// The IP object of a pod, with the policies for which its lookups count.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SelectedPort {
+    pub(crate) namespace: String,
     pub(crate) policies: Vec<String>,
 }
 
@@ -83,6 +85,7 @@ impl SelectedPort {
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         named(value)?;
         Ok(Self {
+            namespace: value["spec"]["namespace"].as_str().unwrap_or_default().into(),
             policies: annotation(value, keys::DOMAIN_POLICIES)
                 .split_terminator(',')
                 .map(Into::into)
@@ -106,6 +109,18 @@ impl DomainWatches {
             resolvers: Reflector::new("dnsnameresolvers").optional(),
             ports: Reflector::new("ips").optional(),
         }
+    }
+
+    /// The resolvers of the policies that select a port.
+    pub(crate) fn of_port(&self, port: &str) -> Vec<Arc<Resolver>> {
+        let port = self.ports.object(&port.into()).unwrap_or_default();
+        self.resolvers
+            .get()
+            .objects
+            .values()
+            .filter(|it| port.policies.contains(&it.policy))
+            .cloned()
+            .collect()
     }
 
     /// Follows both until cancelled. The ports are watched only once there is a resolver.

@@ -3,6 +3,7 @@
 //! One session publishes [`View`]s through a watch channel, so waits (for `ovn-installed`, say) never poll. Pure
 //! planners in [`plan`] turn a desired [`PortSpec`] or [`BridgeSpec`] into operations. `ovs-vsctl` is not used.
 
+pub(crate) mod conntrack;
 mod goal;
 pub mod mirror;
 pub mod openflow;

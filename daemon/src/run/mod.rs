@@ -288,6 +288,7 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
             kube.clone(),
             ovs_sockets.clone(),
             options.cluster_dns.0,
+            options.domain_min_ttl,
             cancel.clone(),
         ),
     );

@@ -208,6 +208,9 @@ spec:
             {{- with .Values.logFormat }}
             - {name: WEIR_LOG_FORMAT, value: {{ quote . }}}
             {{- end }}
+            {{- with .Values.agent.domainMinTTL }}
+            - {name: WEIR_DOMAIN_MIN_TTL, value: {{ quote . }}}
+            {{- end }}
             {{- with .Values.agent.clusterDNS }}
             - {name: WEIR_CLUSTER_DNS, value: {{ join "," . | quote }}}
             {{- end }}

@@ -4,7 +4,7 @@
 //! `linux/netfilter/nfnetlink_queue.h`.
 
 use std::io;
-use std::os::fd::{AsRawFd, RawFd};
+use std::os::fd::{AsFd, BorrowedFd};
 
 use netlink_packet_core::NLM_F_ACK;
 use rtnetlink::sys::Socket;
@@ -153,9 +153,9 @@ impl DnsQueue {
     }
 }
 
-impl AsRawFd for DnsQueue {
-    fn as_raw_fd(&self) -> RawFd {
-        self.socket.as_raw_fd()
+impl AsFd for DnsQueue {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.socket.as_fd()
     }
 }
 

@@ -11,6 +11,7 @@ mod hops;
 mod inotify;
 mod netns;
 mod packet;
+mod readable;
 mod sysctl;
 mod xtables;
 
@@ -24,5 +25,6 @@ pub use hops::{Datagram, receive_with_hops, tell_hops};
 pub use inotify::FolderWatch;
 pub use netns::Namespace;
 pub use packet::{ArpSocket, PacketSocket};
+pub use readable::watch_readable;
 pub use sysctl::{SysctlOutcome, boot_id, read_sysctl, write_sysctl};
 pub use xtables::TablesSocket;

@@ -183,7 +183,7 @@ fn object(view: &dyn view::View, found: &Object) -> Facts {
         Object::VpcEgressGateway(object) => gateway::egress::compile(view, object, facts),
         Object::TenantNetwork(network) => tenant_network::compile(view, network, facts),
         Object::TenantNetworkClass(class) => tenant_network::class::compile(view, class, facts),
-        Object::DnsNameResolver(resolver) => domain_names::addresses(resolver, facts),
+        Object::DnsNameResolver(resolver) => domain_names::addresses(view, resolver, facts),
         Object::HostFirewall(firewall) => host_firewall::compile(view, firewall, facts),
         Object::BgpConf(conf) => bgp_conf::compile(conf, facts),
         Object::EvpnConf(conf) => bgp_conf::evpn(conf, facts),

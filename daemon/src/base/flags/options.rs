@@ -20,6 +20,9 @@ pub struct Options {
     /// The DNS servers that pods use, if not those of the Service labelled k8s-app=kube-dns (Weir only).
     #[arg(long, env = "WEIR_CLUSTER_DNS", value_parser = parse_addresses, default_value = "", value_name = "IPS")]
     pub cluster_dns: Addresses,
+    /// The least time for which a policy allows a domain name's address, for clients that ignore TTLs (Weir only).
+    #[arg(long, env = "WEIR_DOMAIN_MIN_TTL", value_parser = clap::value_parser!(u32).range(..=86_400), default_value = "0", value_name = "SECONDS")]
+    pub domain_min_ttl: u32,
     /// Request this node's own certificate for the southbound database (Weir only).
     #[arg(long, env = "OVN_NODE_CERTIFICATES", value_parser = parse_switch, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub node_certificates: bool,

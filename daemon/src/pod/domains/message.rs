@@ -2,54 +2,56 @@
 
 use std::net::IpAddr;
 
-use hickory_proto::op::{Message, MessageType, OpCode, Query};
+use hickory_proto::op::{Message, OpCode};
 use hickory_proto::rr::{DNSClass, RData, RecordType};
 
-/// The most addresses that one answer allows.
-const MAX_ADDRESSES: usize = 100;
 const MAX_ALIASES: usize = 16;
 
-/// A query for the addresses of one name.
-pub(super) struct Lookup(Query);
+/// A query for the addresses of one name, or its answer.
+#[derive(Debug)]
+pub(super) struct Lookup {
+    pub(super) id: u16,
+    /// A or AAAA.
+    pub(super) kind: RecordType,
+    /// The name and those that its aliases lead to, in lower case and with a final dot.
+    pub(super) names: Vec<String>,
+    /// The addresses of the last name, with their TTLs.
+    pub(super) addresses: Vec<(IpAddr, u32)>,
+    pub(super) truncated: bool,
+}
 
 impl Lookup {
-    pub(super) fn of(query: &[u8]) -> Option<Self> {
-        let message = Message::from_vec(query).ok()?;
+    pub(super) fn parse(bytes: &[u8]) -> Option<Self> {
+        let message = Message::from_vec(bytes).ok()?;
         let [question] = &message.queries[..] else { return None };
-        let plain =
-            (message.metadata.message_type, message.metadata.op_code) == (MessageType::Query, OpCode::Query);
-        (plain
-            && question.query_class == DNSClass::IN
-            && matches!(question.query_type, RecordType::A | RecordType::AAAA))
-        .then(|| Self(question.clone()))
-    }
-
-    /// In lower case, with a final dot.
-    pub(super) fn name(&self) -> String {
-        self.0.name.to_lowercase().to_ascii()
-    }
-
-    /// The addresses of the name or of its aliases, with their TTLs. `None` if this is no answer to the lookup.
-    pub(super) fn addresses(&self, answer: &[u8]) -> Option<Vec<(IpAddr, u32)>> {
-        let message = Message::from_vec(answer).ok().filter(|message| message.queries == [self.0.clone()])?;
-        let mut name = &self.0.name;
-        for _ in 0..MAX_ALIASES {
-            let alias = message.answers.iter().find_map(|record| match &record.data {
-                RData::CNAME(alias) if record.name == *name => Some(&alias.0),
-                _ => None,
-            });
-            let Some(alias) = alias else { break };
-            name = alias;
+        let kind = question.query_type;
+        if message.metadata.op_code != OpCode::Query
+            || question.query_class != DNSClass::IN
+            || !kind.is_ip_addr()
+        {
+            return None;
         }
-        let own = message.answers.iter().filter(|record| record.name == *name);
-        Some(
-            own.filter_map(|record| Some((record.data.ip_addr()?, record.ttl))).take(MAX_ADDRESSES).collect(),
-        )
+        let target = |name: &&_| {
+            message.answers.iter().find_map(|record| match &record.data {
+                RData::CNAME(alias) if record.name == **name => Some(&alias.0),
+                _ => None,
+            })
+        };
+        let names = Vec::from_iter(std::iter::successors(Some(&question.name), target).take(1 + MAX_ALIASES));
+        let own = message.answers.iter().filter(|record| Some(&&record.name) == names.last());
+        Some(Self {
+            id: message.metadata.id,
+            kind,
+            addresses: own.filter_map(|record| Some((record.data.ip_addr()?, record.ttl))).collect(),
+            names: names.iter().map(|name| name.to_lowercase().to_ascii()).collect(),
+            truncated: message.metadata.truncation,
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use hickory_proto::op::Query;
     use hickory_proto::rr::rdata::{A, CNAME};
     use hickory_proto::rr::{Name, Record};
 
@@ -66,20 +68,15 @@ mod tests {
     fn only_the_addresses_at_the_end_of_the_aliases_count() {
         let name = |text| Name::from_ascii(text).unwrap();
         let asked = query(name("API.example.com."));
-        let lookup = Lookup::of(&asked.to_vec().unwrap()).unwrap();
-        assert_eq!(lookup.name(), "api.example.com.");
         let mut answer = asked.into_response();
         answer.add_answers([
             Record::from_rdata(name("other.example.net."), 9, RData::A(A::new(192, 0, 2, 1))),
             Record::from_rdata(name("cdn.example.net."), 7, RData::A(A::new(192, 0, 2, 2))),
             Record::from_rdata(name("api.example.com."), 9, RData::CNAME(CNAME(name("cdn.example.net.")))),
         ]);
-        let bytes = answer.to_vec().unwrap();
-        assert_eq!(lookup.addresses(&bytes).unwrap(), [([192, 0, 2, 2].into(), 7)]);
-        assert_eq!(
-            Lookup::of(&query(name("example.org.")).to_vec().unwrap()).unwrap().addresses(&bytes),
-            None
-        );
+        let lookup = Lookup::parse(&answer.to_vec().unwrap()).unwrap();
+        assert_eq!(lookup.names, ["api.example.com.", "cdn.example.net."]);
+        assert_eq!(lookup.addresses, [([192, 0, 2, 2].into(), 7)]);
     }
 
     #[test]
@@ -87,7 +84,7 @@ mod tests {
         let resolver = Resolver { pattern: "*.example.com.".into(), ..Resolver::default() };
         let matches = |labels: &[&str]| {
             let name = Name::from_labels(labels.iter().map(|label| label.as_bytes())).unwrap();
-            resolver.matches(&Lookup::of(&query(name).to_vec().unwrap()).unwrap().name())
+            resolver.matches(&Lookup::parse(&query(name).to_vec().unwrap()).unwrap().names[0])
         };
         assert!(matches(&["a", "example", "com"]) && matches(&["a", "b", "Example", "com"]));
         for labels in [

@@ -1,11 +1,18 @@
 //! Follows the DNS lookups of the pods that a policy with domain names selects.
 //!
-//! In each such pod, a rule redirects queries for the cluster's DNS to sockets of the daemon. The rule belongs to the
-//! daemon's process, so the pod's queries go to DNS directly while that is not running.
+//! In each such pod, DNS packets pass through a netfilter queue of the daemon. The queue belongs to the daemon's process,
+//! so DNS works as usual while that is not running.
 
 mod allow;
+mod cluster_dns;
+mod expiry;
 mod message;
-mod proxy;
+mod observer;
+mod packet;
+mod prefetch;
+mod report;
+mod status;
+mod streams;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -14,19 +21,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::ensure;
+use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use self::allow::Allower;
-use self::proxy::{Limits, Proxy};
-use super::attachments::pod_of;
+use self::cluster_dns::ClusterDns;
+use self::expiry::Expiry;
+use self::observer::{Limits, Observer};
+use self::report::Reporter;
 use super::plug::{NETNS, Plugger, sandbox};
 use crate::kube::domains::{DomainWatches, dns_servers};
-use crate::kube::{EventType, ObjectRef};
 use crate::ovs::Interface;
 
-/// The first pause after a failure, which doubles. A new sandbox may not have loopback yet.
+/// The first pause after a failure, which doubles.
 const RETRY: Duration = Duration::from_millis(20);
 const MAX_RETRY: Duration = Duration::from_secs(5);
 
@@ -35,29 +44,35 @@ pub(crate) async fn run(
     client: kube::Client,
     folder: PathBuf,
     servers: Vec<IpAddr>,
+    min_ttl: u32,
     cancel: CancellationToken,
 ) {
     let watches = Arc::new(DomainWatches::new());
-    let allower = Arc::new(Allower::new(client.clone(), watches.clone(), folder));
-    let mut pods =
-        Pods { plugger: &plugger, client: &client, allower: &allower, limits: Arc::default(), servers };
+    let allower = Arc::new(Allower::new(client.clone(), watches.clone(), folder.clone(), min_ttl));
+    let dns = SetOnce::new_with((!servers.is_empty()).then(|| Arc::new(ClusterDns(servers))));
+    let pods = Pods { plugger: &plugger, client: &client, allower: &allower, limits: Arc::default(), dns };
+    let expiry =
+        Expiry { client: &client, watches: &watches, allower: &allower, ovs: &plugger.ovs, folder: &folder };
+    let prefetch = async { prefetch::run(&watches, &allower, pods.dns.wait().await).await };
     tokio::select! {
         () = watches.follow(&client, &plugger.node, &cancel) => {}
-        () = allower.expire() => {}
+        () = expiry.run() => {}
+        () = prefetch => {}
         () = pods.follow(&watches) => {}
     }
 }
 
 struct Pods<'a> {
-    plugger: &'a Plugger,
+    plugger: &'a Arc<Plugger>,
     client: &'a kube::Client,
     allower: &'a Arc<Allower>,
     limits: Arc<Limits>,
-    servers: Vec<IpAddr>,
+    /// Found when the first pod needs it.
+    dns: SetOnce<Arc<ClusterDns>>,
 }
 
 impl Pods<'_> {
-    async fn follow(&mut self, watches: &DomainWatches) {
+    async fn follow(&self, watches: &DomainWatches) {
         let mut ports = watches.ports.subscribe();
         let mut ovs = self.plugger.ovs.subscribe();
         let mut running = BTreeMap::new();
@@ -70,7 +85,9 @@ impl Pods<'_> {
                 Some(((port.to_owned(), interface.external_id(NETNS)?.to_owned()), interface.clone()))
             });
             let wanted = BTreeMap::from_iter(wanted);
-            running.retain(|key, _| wanted.contains_key(key));
+            running.retain(|key, task: &mut AbortOnDropHandle<()>| {
+                wanted.contains_key(key) && !task.is_finished()
+            });
             let mut failed = false;
             for (key, interface) in wanted {
                 if running.contains_key(&key) {
@@ -97,37 +114,39 @@ impl Pods<'_> {
 
     /// `None` if the sandbox is gone.
     async fn start(
-        &mut self,
+        &self,
         port: &str,
         interface: &Interface,
     ) -> anyhow::Result<Option<AbortOnDropHandle<()>>> {
-        if self.servers.is_empty() {
-            self.servers = dns_servers(self.client).await?;
+        if !self.dns.initialized() {
+            let servers = dns_servers(self.client).await?;
             ensure!(
-                !self.servers.is_empty(),
+                !servers.is_empty(),
                 "no Service in kube-system has the label k8s-app=kube-dns; set --cluster-dns (chart value agent.clusterDNS)"
             );
+            drop(self.dns.set(Arc::new(ClusterDns(servers))));
         }
         let netns = match sandbox::of(interface, &self.plugger.host.namespace) {
             Ok(netns) => netns,
             Err(sandbox::Absent::Gone) => return Ok(None),
             Err(sandbox::Absent::Unknown(error)) => return Err(error.into()),
         };
-        let ips = interface.external_id("ip").unwrap_or_default();
-        let has_family = |server: &&IpAddr| ips.split(',').any(|ip| ip.contains(':') == server.is_ipv6());
-        let namespace = interface.external_id("pod_namespace").unwrap_or_default();
-        let proxy = Proxy::new(self.limits.clone(), self.allower.clone(), netns, port, namespace);
-        let serving = proxy.listen(self.servers.iter().filter(has_family).copied().collect()).await?;
-        Ok(Some(AbortOnDropHandle::new(tokio::spawn(serving))))
+        let observer = Observer {
+            limits: self.limits.clone(),
+            allower: self.allower.clone(),
+            dns: self.dns.wait().await.clone(),
+            reporter: Reporter::new(self.plugger, interface),
+            netns,
+            port: port.into(),
+            namespace: interface.external_id("pod_namespace").unwrap_or_default().into(),
+            unreachable: false.into(),
+        };
+        Ok(Some(AbortOnDropHandle::new(tokio::spawn(observer.start().await?))))
     }
 
     fn report(&self, interface: &Interface, error: &anyhow::Error) {
-        if let Some(pod) = pod_of(interface, &self.plugger.cluster.pods.get()) {
-            let message = format!(
-                "failed to follow this pod's DNS lookups, so rules with domain names allow nothing new: {error:#}"
-            );
-            let object = ObjectRef::pod(&pod.namespace, &pod.name, &pod.uid);
-            self.plugger.recorder.record(object, EventType::Warning, "PolicyDegraded", message);
-        }
+        Reporter::new(self.plugger, interface).warn(format!(
+            "failed to follow this pod's DNS lookups, so rules with domain names allow nothing new: {error:#}"
+        ));
     }
 }

@@ -5,3 +5,4 @@ pub(super) mod lb_rules;
 pub(super) mod nat_rules;
 pub(super) mod pods;
 pub(super) mod routers;
+pub(super) mod services;

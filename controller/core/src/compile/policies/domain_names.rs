@@ -9,6 +9,7 @@ use crds::keys;
 use serde_json::{Value, json};
 
 use crate::compile::acl::{self, Direction, FAMILIES};
+use crate::compile::lookup;
 use crate::compile::rows::{self, DEFAULT_TIER};
 use crate::compile::view::View;
 use crate::model::compiled::{Column, Facts, Fields, Gate, Kind, KubeFact, ObjectRef, RowKey, SELECTOR_SET};
@@ -17,7 +18,7 @@ use crate::model::resource::Resource;
 use crate::model::strings::digest;
 use crate::model::watched::{AdminPolicy, AdminSpec, DnsNameResolver};
 
-/// Keeps a connection open after its address has left the set.
+/// An earlier release set this option, which hides open connections from all other ACLs.
 const PERSIST: &str = "persist-established";
 /// The rank of the markers. To pass at the end of a tier changes nothing.
 const MARKER: (i64, i64) = (DEFAULT_TIER - 1, 0);
@@ -38,8 +39,12 @@ fn policy_name(policy: &ObjectRef) -> String {
 
 /// The options of a cluster-wide policy's egress ACL.
 pub(in crate::compile) fn options(matching: &str) -> Column {
-    let persist = matching.contains(&format!("${SELECTOR_SET}domains.")).then_some((PERSIST, "true"));
-    Column::keys(persist.into_iter().chain([("apply-after-lb", "true")]))
+    let options = [("apply-after-lb", "true")];
+    if matching.contains(&format!("${SELECTOR_SET}domains.")) {
+        Column::map_without(options, &[PERSIST])
+    } else {
+        Column::keys(options)
+    }
 }
 
 /// Adds the address sets, and for each an ACL whose flows tell a daemon which addresses its node has.
@@ -89,9 +94,30 @@ pub(crate) fn resolved(resolver: &DnsNameResolver) -> BTreeSet<std::net::IpAddr>
     addresses.filter_map(|address| address.ip.parse().ok()).collect()
 }
 
-pub(in crate::compile) fn addresses(resolver: &DnsNameResolver, facts: &mut Facts) {
+pub(in crate::compile) fn addresses(view: &dyn View, resolver: &DnsNameResolver, facts: &mut Facts) {
     let sets = sets(&resolver.meta.name);
-    facts.entries.extend(resolved(resolver).into_iter().map(|ip| rows::address(&sets, ip)));
+    let addresses = resolved(resolver);
+    facts.entries.extend(addresses.iter().map(|ip| rows::address(&sets, *ip)));
+
+    let service_cidrs = lookup::services::cidrs(view);
+    let Some(owner) = resolver.meta.owners.first() else { return };
+    let is_owner = |kind: &Kind| Resource::of(*kind).is_some_and(|resource| *resource.name == *owner.kind);
+    if view.config().enable_lb
+        && addresses.iter().any(|ip| service_cidrs.iter().any(|cidr| cidr.contains(ip)))
+        && let Some(kind) = Kind::ADMIN_POLICIES.into_iter().find(is_owner)
+    {
+        let name = resolver.spec.name.trim_end_matches('.');
+        let message = format!(
+            "{name} resolves to a ClusterIP, but rules see a Service's backends; allow its pods instead"
+        );
+        rows::warning(
+            facts,
+            &ObjectRef::cluster(kind, owner.name.clone()),
+            &owner.uid,
+            "PolicyDegraded",
+            &message,
+        );
+    }
 }
 
 /// Tells the daemon, in an object that the pod's author cannot write, for which policies to follow the pod's lookups.

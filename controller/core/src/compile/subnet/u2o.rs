@@ -1,7 +1,6 @@
 //! `u2oInterconnection`: an underlay subnet's pods use the VPC's router as their next hop. It
 //! routes to the VPC's subnets itself and hands everything else to the physical gateway.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -16,7 +15,6 @@ use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Keep, ObjectRef, RowKey, Table};
 use crate::model::io::Config;
 use crate::model::projected::{AllocationStatus, SharedUnit, SubnetView};
-use crate::model::watched::Parsed;
 
 /// External ids of the router policies and address sets, as Kube-OVN writes them.
 pub(crate) const POLICY: &str = "isU2ORoutePolicy";
@@ -158,11 +156,8 @@ pub(crate) fn routing(view: &dyn View, name: &Arc<str>, facts: &mut Facts) {
 }
 
 fn to_kube_proxy(view: &dyn View, name: &str, priority: i64, facts: &mut Facts) {
-    let Config { cluster_router: router, service_cluster_ip_range: flag, .. } = &**view.config();
-    let flag = net::parse_dual_cidrs(flag).unwrap_or_default();
-    let objects = view.stores().list::<Parsed<Vec<IpNet>>>();
-    let services: BTreeSet<IpNet> =
-        objects.flat_map(|cidr| cidr.spec.iter().copied()).chain(flag.iter()).collect();
+    let router = &view.config().cluster_router;
+    let services = crate::compile::lookup::services::cidrs(view);
     for node in view.node_names().iter() {
         let group = names::subnet_node_group(name, node);
         rows::root(Table::PortGroup, &group).ids(&[("lr", router), ("ls", name), ("u2o", "true")]).add(facts);

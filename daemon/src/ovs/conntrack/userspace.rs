@@ -11,7 +11,7 @@ use crate::host::netlink::{Flow, Tuple};
 const DATAPATH: &str = "netdev@ovs-netdev";
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) async fn delete_flows(folder: &Path, mut stale: impl FnMut(&Flow) -> bool) -> anyhow::Result<()> {
+pub(crate) async fn delete_flows(folder: &Path, mut stale: impl FnMut(&Flow) -> bool) -> anyhow::Result<()> {
     let socket = unixctl::socket_of(folder, "ovs-vswitchd")?;
     let table = unixctl::call(&socket, "dpctl/dump-conntrack", &[DATAPATH], TIMEOUT).await?;
     let entries: Vec<_> = table.lines().filter_map(parse).filter(|(flow, _)| stale(flow)).collect();
@@ -23,6 +23,15 @@ pub(super) async fn delete_flows(folder: &Path, mut stale: impl FnMut(&Flow) -> 
         }
     }
     Ok(())
+}
+
+/// The entries that are not opening or closing, with their marks. This datapath does not say whether UDP had a reply.
+pub(super) async fn open_flows(folder: &Path) -> anyhow::Result<Vec<(Flow, u32)>> {
+    let socket = unixctl::socket_of(folder, "ovs-vswitchd")?;
+    let table = unixctl::call(&socket, "dpctl/dump-conntrack", &[DATAPATH], TIMEOUT).await?;
+    let open = table.lines().filter(|line| !line.starts_with("tcp") || line.contains("state=ESTABLISHED"));
+    let entry = |line| Some((parse(line)?.0, field(line, "mark").unwrap_or("0").parse().ok()?));
+    Ok(open.filter_map(entry).collect())
 }
 
 fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
