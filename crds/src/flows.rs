@@ -21,6 +21,8 @@ pub const COLLECTOR_SET: i64 = 87;
 pub const EGRESS_BIT: u32 = 1;
 /// See [`EGRESS_BIT`].
 pub const DENIED_BIT: u32 = 2;
+/// The observation point of a connection that was found open, apart from [`EGRESS_BIT`]. No ACL has it.
+pub const OPEN_POINT: u32 = 8;
 /// The most records in one answer.
 pub const MAX_RECORDS: usize = 20_000;
 /// The most bytes of records in a node's answer.
@@ -125,6 +127,8 @@ pub struct Query {
     pub namespace_uid: Option<String>,
     /// Lowers [`MAX_NODE_BYTES`]. The API sets it.
     pub max_bytes: Option<usize>,
+    /// `ADDRESS@TIME,...`: records of an address are not merged across the second in which a pod gave it up. The API sets it.
+    pub handovers: String,
 }
 
 /// An answer, with a node's [`Record`]s or the API's [`Flow`]s.
@@ -137,12 +141,15 @@ pub struct Batch<T> {
     pub time: i64,
     /// Why records may be missing.
     pub warnings: Vec<String>,
+    /// In a merged answer of the API, the CIDRs that cover the nodes' addresses.
+    #[serde(default, rename = "nodeRanges", skip_serializing_if = "Vec::is_empty")]
+    pub node_ranges: Vec<String>,
 }
 
 impl<T> Batch<T> {
     /// Without items or warnings.
     pub fn new(time: i64) -> Self {
-        Self { items: Vec::new(), time, warnings: Vec::new() }
+        Self { items: Vec::new(), time, warnings: Vec::new(), node_ranges: Vec::new() }
     }
 }
 
@@ -159,10 +166,13 @@ pub struct End {
     pub pod: String,
     /// `KIND/NAME`; see [`workload`].
     pub workload: String,
-    /// The pod's current labels.
+    /// The pod's current labels, or its last ones.
     pub labels: BTreeMap<String, String>,
     /// The node, if the address is a node's own.
     pub node: String,
+    /// The address was a pod's, but the controller does not remember that pod.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub forgotten: bool,
 }
 
 /// What decided about a connection.
@@ -170,7 +180,8 @@ pub struct End {
 #[serde(default)]
 #[non_exhaustive]
 pub struct Rule {
-    /// The object's kind. `Default` says that no rule applied, and `Unknown` that it is gone.
+    /// The object's kind. `Default` says that no rule applied, `Unknown` that it is gone, and `Open` that the connection
+    /// began earlier.
     pub kind: String,
     /// `NAME` or `NAMESPACE/NAME`.
     pub name: String,

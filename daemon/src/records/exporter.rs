@@ -13,6 +13,10 @@ const SET: &str = "Flow_Sample_Collector_Set";
 const IPFIX: &str = "IPFIX";
 /// How often templates are repeated. A collector that starts later reads nothing until then.
 const TEMPLATE_SECONDS: i64 = 5;
+/// With other collectors, OVS exports equal samples once in this time. A datagram to a collector in a pod is sampled too, so
+/// without a cache each would cause the next.
+const CACHE_SECONDS: i64 = 1;
+const CACHED_FLOWS: i64 = 10_000;
 const RETRY: Duration = Duration::from_secs(2);
 
 /// Deletes the row, if it exists.
@@ -61,6 +65,7 @@ pub(super) async fn keep(
 
 fn plan(replica: &Replica, targets: Option<&BTreeSet<String>>) -> Vec<Operation> {
     let bridge = replica.rows("Bridge").find(|row| row.str("name") == Some(BR_INT));
+    let has_other_collectors = targets.is_some_and(|targets| targets.len() > 1);
     let wanted = targets.map(|targets| Value::strings(targets.iter().cloned())).zip(bridge);
     let existing = replica.rows(SET).find(|row| row.i64("id") == Some(COLLECTOR_SET));
     let exporter = existing.and_then(|row| replica.row(IPFIX, &row.get("ipfix")?.set_uuids().next()?));
@@ -73,7 +78,12 @@ fn plan(replica: &Replica, targets: Option<&BTreeSet<String>>) -> Vec<Operation>
         (None, Some((targets, bridge))) => {
             let uuid = Uuid::new_v4();
             let exporter = Operation::insert(IPFIX).uuid(uuid).column("targets", targets);
-            let exporter = exporter.column("template_interval", Value::integer(TEMPLATE_SECONDS));
+            let mut exporter = exporter.column("template_interval", Value::integer(TEMPLATE_SECONDS));
+            if has_other_collectors {
+                exporter = exporter
+                    .column("cache_active_timeout", Value::integer(CACHE_SECONDS))
+                    .column("cache_max_flows", Value::integer(CACHED_FLOWS));
+            }
             let set = Operation::insert(SET)
                 .column("id", Value::integer(COLLECTOR_SET))
                 .column("ipfix", Value::uuids([uuid]));

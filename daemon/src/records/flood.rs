@@ -144,7 +144,7 @@ mod tests {
     fn chosen(exemptions: &Exemptions, flood: fn(u32) -> (u32, [u32; 2])) -> Vec<String> {
         let sample = |(datapath, addresses): (u32, [u32; 2])| {
             let addresses = addresses.map(|number| IpAddr::from(number.to_be_bytes()));
-            Sample { datapath, point: 4, addresses, protocol: 17, port: 9 }
+            Sample { datapath, point: 4, addresses, protocol: 17, port: 9, packets: 1 }
         };
         let ordinary = (0..2000).map(|number| (1, [100 + number % 2, 200]));
         let samples = Vec::from_iter(ordinary.chain((0..18_000).map(flood)).map(sample));

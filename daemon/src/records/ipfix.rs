@@ -14,8 +14,8 @@ const TEMPLATE_SET: u16 = 2;
 const FIRST_DATA_SET: u16 = 256;
 const VARIABLE_LENGTH: u16 = u16::MAX;
 
-/// A packet that an ACL has sampled.
-#[derive(Debug, PartialEq)]
+/// Equal packets that an ACL has sampled.
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Sample {
     /// The tunnel key of the logical switch, which tells VPCs with the same addresses apart.
     pub(super) datapath: u32,
@@ -23,6 +23,7 @@ pub(super) struct Sample {
     pub(super) addresses: [IpAddr; 2],
     pub(super) protocol: u8,
     pub(super) port: u16,
+    pub(super) packets: u32,
 }
 
 /// The templates by ID. OVS uses the same in all observation domains.
@@ -99,6 +100,7 @@ fn sample(datapath: u32, record: &[(IPFixField, &[u8])]) -> Option<Sample> {
         None => take::<16>(&mut value(v6)?).map(IpAddr::from),
     };
     let port = value(Field::DestinationTransportPort).and_then(|mut bytes| take(&mut bytes));
+    let packets = value(Field::PacketDeltaCount).and_then(|mut bytes| take(&mut bytes));
     Some(Sample {
         datapath,
         point: u32::from_be_bytes(take(&mut value(Field::ObservationPointId)?)?),
@@ -108,6 +110,7 @@ fn sample(datapath: u32, record: &[(IPFixField, &[u8])]) -> Option<Sample> {
         ],
         protocol: *value(Field::ProtocolIdentifier)?.first()?,
         port: port.map_or(0, u16::from_be_bytes),
+        packets: packets.map_or(1, u64::from_be_bytes).try_into().unwrap_or(u32::MAX),
     })
 }
 
@@ -125,7 +128,8 @@ mod tests {
         assert_eq!(parser.read(data), (vec![], 1));
         assert_eq!(parser.read(templates), (vec![], 0));
         let addresses = [[10, 16, 0, 8].into(), [10, 16, 0, 14].into()];
-        let expected = Sample { datapath: 3, point: 0xdc32_4a65, addresses, protocol: 17, port: 53 };
+        let expected =
+            Sample { datapath: 3, point: 0xdc32_4a65, addresses, protocol: 17, port: 53, packets: 1 };
         assert_eq!(parser.read(data), (vec![expected], 0));
         assert!((17..data.len()).all(|length| parser.read(&data[..length]) == (vec![], 1)));
     }

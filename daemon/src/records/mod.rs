@@ -3,6 +3,7 @@
 pub(crate) mod exporter;
 mod flood;
 mod ipfix;
+mod open;
 mod ports;
 mod ring;
 mod server;
@@ -73,6 +74,7 @@ impl Records {
     /// Collects and serves. If records are off, it only stops an earlier export.
     pub(crate) async fn run(self, sources: Sources) {
         let Some(ring) = &self.0 else { return exporter::remove(sources.database).await };
+        lock(ring).started = now();
         loop {
             let ended = tokio::try_join!(collect(ring, &sources), server::serve(ring, &sources));
             tracing::warn!(error = ?ended.err(), "flow records failed; retrying");
@@ -94,6 +96,7 @@ async fn collect(ring: &Mutex<Ring>, sources: &Sources) -> std::io::Result<()> {
         () = namespaces::follow(&uids, &sources.client) => Ok(()),
         () = exporter::keep(sources.database.clone(), targets.collect(), paused.subscribe()) => Ok(()),
         () = ports::follow(&sources.plugger, &uids, &sources.folder, &ports) => Ok(()),
+        () = open::record(ring, sources, ports.subscribe()) => Ok(()),
         () = relieve(floods, &sources.folder, ring, &paused) => Ok(()),
         result = receive(&socket, ring, ports.subscribe(), &flooded) => result,
     }
@@ -137,29 +140,34 @@ async fn receive(
     seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-                    length = socket.recv(&mut buffer) => {
-                        let (samples, unreadable) = parser.read(&buffer[..length?]);
-                        let mut ring = lock(ring);
-        let ports = ports.borrow();
-        let now = now();
-                        samples.iter().filter_map(|sample| ports.connection(sample)).for_each(|it| ring.add(it, now));
-                        ring.lose(Loss::Unreadable, unreadable, now);
-                        recent.extend(samples.into_iter().take(MAX_RATE - recent.len()));
+            length = socket.recv(&mut buffer) => {
+                let (samples, unreadable) = parser.read(&buffer[..length?]);
+                let mut ring = lock(ring);
+                let ports = ports.borrow();
+                let now = now();
+                ring.lose(Loss::Unreadable, unreadable, now);
+                for sample in samples {
+                    if let Some(connection) = ports.connection(&sample) {
+                        ring.add_many(connection, sample.packets, now);
                     }
-                    _ = seconds.tick() => {
-                        let samples = std::mem::take(&mut recent);
-                        let overflow = if samples.is_empty() { 0 } else { dropped_datagrams(port).saturating_sub(dropped) };
-                        dropped += overflow;
-                        if samples.len() + overflow as usize >= MAX_RATE {
-                            drop(flooded.try_send(samples));
-                        }
-                        let mut ring = lock(ring);
-                        ring.lose(Loss::Overflow, overflow, now());
-                        if ports.has_changed().unwrap_or_default() {
-                            ring.keep_counters(&ports.borrow_and_update().workloads());
-                        }
-                    }
+                    let copies = (MAX_RATE - recent.len()).min(sample.packets as usize);
+                    recent.extend(std::iter::repeat_n(sample, copies));
                 }
+            }
+            _ = seconds.tick() => {
+                let samples = std::mem::take(&mut recent);
+                let overflow = if samples.is_empty() { 0 } else { dropped_datagrams(port).saturating_sub(dropped) };
+                dropped += overflow;
+                if samples.len() + overflow as usize >= MAX_RATE {
+                    drop(flooded.try_send(samples));
+                }
+                let mut ring = lock(ring);
+                ring.lose(Loss::Overflow, overflow, now());
+                if ports.has_changed().unwrap_or_default() {
+                    ring.keep_counters(&ports.borrow_and_update().workloads());
+                }
+            }
+        }
     }
 }
 

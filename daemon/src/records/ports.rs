@@ -4,38 +4,69 @@ use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use crds::flows::{Connection, EGRESS_BIT, Local};
+use crds::flows::{Connection, EGRESS_BIT, Local, OPEN_POINT};
 use tokio::sync::watch;
 
 use super::ipfix::Sample;
 use crate::kube::namespaces::NamespaceUid;
 use crate::kube::{Reflector, Subscriptions};
 use crate::ovs::BR_INT;
+use crate::ovs::conntrack::OpenConnection;
 use crate::ovs::openflow::Session;
 use crate::pod::attachments::pod_of;
 use crate::pod::plug::Plugger;
 
 const RETRY: Duration = Duration::from_secs(1);
+/// How late a pod's last samples may arrive.
+const LATE: Duration = Duration::from_secs(3);
 /// A switch gets another tunnel key if the southbound database is rebuilt.
 const RESYNC: Duration = Duration::from_secs(60);
 
-/// By the switch's tunnel key and the address.
 #[derive(Default)]
-pub(super) struct Ports(HashMap<(u32, IpAddr), Arc<Local>>);
+pub(super) struct Ports {
+    /// By the switch's tunnel key and the address.
+    pods: HashMap<(u32, IpAddr), Arc<Local>>,
+    /// The same for pods that have left, with the time.
+    departed: HashMap<(u32, IpAddr), (Arc<Local>, Instant)>,
+    /// The tunnel key of each logical port's switch, and its addresses.
+    by_name: HashMap<Arc<str>, (u32, Vec<IpAddr>)>,
+}
 
 impl Ports {
     /// `None` for a sample that was taken at any other port, such as a router's.
     pub(super) fn connection(&self, sample: &Sample) -> Option<Connection> {
         let own = sample.addresses[usize::from(sample.point & EGRESS_BIT == 0)];
-        let local = self.0.get(&(sample.datapath, own))?.clone();
+        let key = (sample.datapath, own);
+        let departed =
+            || self.departed.get(&key).filter(|(_, time)| time.elapsed() < LATE).map(|(local, _)| local);
+        let local = self.pods.get(&key).or_else(departed)?.clone();
         Some(Connection::new(local, sample.addresses, (sample.protocol, sample.port), sample.point))
+    }
+
+    pub(super) fn has(&self, port: &str) -> bool {
+        self.by_name.contains_key(port)
+    }
+
+    pub(super) fn open_connection(&self, open: &OpenConnection) -> Option<Connection> {
+        let (datapath, own) = self.by_name.get(&open.port)?;
+        let addresses = [open.source, open.destination.ip()];
+        let side = addresses.iter().position(|ip| own.contains(ip))?;
+        let local = self.pods.get(&(*datapath, addresses[side]))?.clone();
+        let point = if side == 0 { OPEN_POINT | EGRESS_BIT } else { OPEN_POINT };
+        Some(Connection::new(local, addresses, (open.protocol, open.destination.port()), point))
+    }
+
+    fn remember_departed(&mut self, before: &Self) {
+        self.departed.clone_from(&before.departed);
+        self.departed.extend(before.pods.iter().map(|(key, local)| (*key, (local.clone(), Instant::now()))));
+        self.departed.retain(|key, (_, time)| time.elapsed() < LATE && !self.pods.contains_key(key));
     }
 
     /// Their namespaces and workloads.
     pub(super) fn workloads(&self) -> HashSet<(&str, &str)> {
-        self.0.values().map(|local| (&*local.namespace, &*local.workload)).collect()
+        self.pods.values().map(|local| (&*local.namespace, &*local.workload)).collect()
     }
 }
 
@@ -83,6 +114,7 @@ pub(super) async fn follow(
             }
             incomplete |= datapath.is_none();
             let Some(datapath) = datapath else { continue };
+            ports.by_name.insert(key.0.clone(), (datapath, ip.addresses.to_vec()));
             known.insert(key, datapath);
             let mut local = Local::default();
             (local.namespace, local.pod, local.workload) =
@@ -95,11 +127,12 @@ pub(super) async fn follow(
             let old = ip
                 .addresses
                 .first()
-                .and_then(|address| published.borrow().0.get(&(datapath, *address)).cloned());
+                .and_then(|address| published.borrow().pods.get(&(datapath, *address)).cloned());
             let local = old.filter(|old| **old == local).unwrap_or_else(|| Arc::new(local));
-            ports.0.extend(ip.addresses.iter().map(|address| ((datapath, *address), local.clone())));
+            ports.pods.extend(ip.addresses.iter().map(|address| ((datapath, *address), local.clone())));
         }
         datapaths = known;
+        ports.remember_departed(&published.borrow());
         published.send_replace(ports);
         tokio::select! {
             _ = ovs.changed() => {}

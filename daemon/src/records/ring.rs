@@ -1,6 +1,7 @@
 //! The node's recent records, and its counters.
 
-use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::flows::{
@@ -67,15 +68,27 @@ pub(super) struct Ring {
     /// By namespace. The one with the most records gives way, so a busy tenant erases only its own history.
     past: HashMap<String, History>,
     size: usize,
+    /// The Unix time at which recording began.
+    pub(super) started: i64,
     pub(super) counters: BTreeMap<Series, u64>,
     /// The total, and when the last ends.
     pub(super) losses: BTreeMap<Loss, (u64, i64)>,
 }
 
+fn handovers(query: &Query) -> BTreeSet<(IpAddr, i64)> {
+    let pairs = query.handovers.split(',').filter_map(|pair| pair.split_once('@'));
+    pairs.filter_map(|(ip, time)| Some((ip.parse().ok()?, time.parse().ok()?))).collect()
+}
+
 impl Ring {
     pub(super) fn add(&mut self, connection: Connection, now: i64) {
+        self.add_many(connection, 1, now);
+    }
+
+    pub(super) fn add_many(&mut self, connection: Connection, count: u32, now: i64) {
         self.close(now);
-        *self.open.entry(connection).or_default() += 1;
+        let total = self.open.entry(connection).or_default();
+        *total = total.saturating_add(count);
     }
 
     pub(super) fn lose(&mut self, loss: Loss, count: u64, until: i64) {
@@ -123,14 +136,18 @@ impl Ring {
         let wanted = |name: &String| query.namespace.as_ref().is_none_or(|wanted| wanted == name);
         let histories =
             Vec::from_iter(self.past.iter().filter(|(name, _)| wanted(name)).map(|(_, history)| history));
+        let handovers = handovers(query);
         let mut merged = HashMap::<_, (i64, u32)>::new();
         for (connection, time, count) in histories.iter().flat_map(|history| &history.records) {
             // A record without a UID is limited by `from`, which the API sets to no earlier than the namespace's creation.
             let uid = &connection.local.namespace_uid;
             let is_own = uid.is_empty() || query.namespace_uid.as_ref().is_none_or(|wanted| wanted == uid);
             if is_own && (query.from..query.to).contains(time) {
-                let (last, sum) =
-                    merged.entry((connection, if query.merge { 0 } else { *time })).or_default();
+                let peer = connection.addresses[usize::from(connection.egress)];
+                let next_handover =
+                    handovers.range((peer, *time)..=(peer, i64::MAX)).next().map(|(_, time)| *time);
+                let period = if query.merge { next_handover } else { Some(*time) };
+                let (last, sum) = merged.entry((connection, period)).or_default();
                 (*last, *sum) = (*time, sum.saturating_add(*count));
             }
         }
@@ -150,6 +167,10 @@ impl Ring {
             .partition(|loss| *loss == Loss::Floods);
         let warnings = [
             (omitted > 0).then(|| format!("{omitted} records are left out; ask for a shorter time")),
+            (query.from < self.started).then(|| {
+                let time = jiff::Timestamp::from_second(self.started).unwrap_or_default();
+                format!("its records begin at {time}, when its daemon started")
+            }),
             evicted.then(|| "the oldest records have made room for newer ones".into()),
             (!lost.is_empty()).then(|| "samples were lost; the daemon's metrics say why".into()),
             (!floods.is_empty()).then(|| "a flood was not recorded; the daemon's log has its address".into()),
@@ -161,8 +182,6 @@ impl Ring {
 
 #[cfg(test)]
 mod tests {
-    use std::net::IpAddr;
-
     use super::*;
 
     #[test]
@@ -194,6 +213,18 @@ mod tests {
         local.namespace_uid = uid.into();
         local.pod = pod.into();
         Connection::new(local.into(), [IpAddr::from([10, 0, 0, 1]); 2], (6, 80), 4)
+    }
+
+    #[test]
+    fn the_records_of_two_owners_of_an_address_are_not_merged() {
+        let mut ring = Ring::default();
+        (1..=5).for_each(|second| ring.add(of_pod("shop", "", "web"), second));
+        let mut query = Query::default();
+        query.to = 9;
+        query.merge = true;
+        query.handovers = "10.0.0.1@2,10.0.0.2@4".into();
+        let records = ring.read(&query, 9).items.into_iter().map(|(_, time, count)| (time, count));
+        assert_eq!(Vec::from_iter(records), [(2, 2), (5, 3)]);
     }
 
     #[test]
