@@ -55,7 +55,7 @@ mod nat;
 mod node;
 mod orphans;
 mod other;
-mod own_node;
+pub(crate) mod own_node;
 mod pod;
 mod policies;
 mod provider;

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crds::net::DualIps;
 use crds::{keys, names};
 use ovsdb::Value;
 use serde_json::json;
@@ -63,8 +62,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     join_port(&config.node_switch, &allocation, &mut facts);
     to_node(&config.cluster_router, name, &node, &allocation, &mut facts);
     to_local_dns(config, name, &allocation, &mut facts);
-    let sources = DualIps { v4: node.ipv4.or(allocation.v4), v6: node.ipv6.or(allocation.v6) };
-    own_node::allow(view, name, sources.iter(), &mut facts);
+    own_node::allow(view, name, own_node::addresses(&node, &allocation).iter(), &mut facts);
     pod_egress(&config.cluster_router, name, &allocation, &mut facts);
     object_fields(&object, &node, &join, &allocation, &mut facts);
     facts

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 use crds::names;
+use crds::net::DualIps;
 
 use super::acl::{Addresses, Direction, Rule};
 use super::admin_policy::LAST;
@@ -16,7 +17,14 @@ use super::rows::{self, DEFAULT_TIER};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, RowKey, Table};
 use crate::model::links::{Link, UNUSUAL_NODE_PORT};
+use crate::model::projected::{Allocation, NodeView};
 use crate::model::watched::{Parsed, Protocol, ServiceSpec};
+use crate::stores::StoreReader;
+
+/// The addresses from which a node talks to its pods.
+pub(crate) fn addresses(node: &NodeView, join: &Allocation) -> DualIps {
+    DualIps { v4: node.ipv4.or(join.v4), v6: node.ipv6.or(join.v6) }
+}
 
 pub(super) fn allow(view: &dyn View, node: &str, addresses: impl Iterator<Item = IpAddr>, facts: &mut Facts) {
     // These ACLs outrank other drops too, so a restricted namespace must not be able to switch them on.
@@ -36,7 +44,7 @@ pub(super) fn allow(view: &dyn View, node: &str, addresses: impl Iterator<Item =
         } else {
             (NODE, "allow-related")
         };
-        let forwarded = forwarded(view, node, address);
+        let forwarded = forwarded(view.stores(), node, address);
         let listeners = Rule {
             destinations: vec![Addresses { cidrs: [address.into()].into(), ..Addresses::default() }],
             ports: Protocol::ALL
@@ -53,14 +61,23 @@ pub(super) fn allow(view: &dyn View, node: &str, addresses: impl Iterator<Item =
     }
 }
 
+/// Whether the exemption for egress leaves a port out.
+pub(crate) fn is_forwarded(
+    stores: StoreReader<'_>,
+    node: &str,
+    address: IpAddr,
+    port: (Protocol, u16),
+) -> bool {
+    ServiceSpec::NODE_PORTS.contains(&port.1) || forwarded(stores, node, address).contains(&port)
+}
+
 /// The ports of a node's address that lead to a pod or Service, beside the usual NodePorts. Those are left out as a
 /// range, so that a new Service rewrites no ACL.
-fn forwarded(view: &dyn View, node: &str, address: IpAddr) -> BTreeSet<(Protocol, u16)> {
-    let ports =
-        |link| view.stores().linked::<Parsed<ServiceSpec>>(link).flat_map(|service| &service.spec.ports);
+fn forwarded(stores: StoreReader<'_>, node: &str, address: IpAddr) -> BTreeSet<(Protocol, u16)> {
+    let ports = |link| stores.linked::<Parsed<ServiceSpec>>(link).flat_map(|service| &service.spec.ports);
     let external = ports(Link::Address(address)).map(|port| (port.protocol, port.port));
     let node_ports = ports(UNUSUAL_NODE_PORT).filter_map(|port| Some((port.protocol, port.on_node?)));
-    view.stores().host_ports(node).chain(external).chain(node_ports).collect()
+    stores.host_ports(node).chain(external).chain(node_ports).collect()
 }
 
 /// The ports of a protocol that the node does not forward.

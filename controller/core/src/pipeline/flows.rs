@@ -4,11 +4,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::flows::{self, End, Flow, Record, Rule, Verdict};
+use ipnet::IpNet;
 
 use super::Core;
-use super::audit::{self, Party, Seen};
+use super::audit::Seen;
+use super::parties::Party;
 use crate::model::compiled::Kind;
-use crate::model::watched::{Pod, Protocol};
+use crate::model::watched::{Node, Pod, Protocol};
 use crate::world::ends;
 
 /// Labels and Services are copied into every record of a pod.
@@ -28,6 +30,7 @@ fn has_too_many_labels(party: &Party<'_>) -> bool {
 fn end(ip: IpAddr, party: &Party<'_>) -> End {
     let mut end = End::default();
     end.address = ip.to_string();
+    end.forgotten = party.forgotten;
     end.node = party.node.map(|node| node.meta.name.to_string()).unwrap_or_default();
     if let Some(Pod { meta, .. }) = party.pod.map(Arc::as_ref) {
         let owner = meta.owners.first().map(|owner| (&*owner.kind, &*owner.name));
@@ -48,6 +51,21 @@ impl Core {
         ends::node_addresses(&self.world)
     }
 
+    /// The CIDRs of the join subnet, and with `own_addresses` those that cover the nodes' InternalIPs.
+    pub fn node_ranges(&self, own_addresses: bool) -> Vec<String> {
+        let mut ranges = ends::cidrs(&self.world, &self.world.config().node_switch);
+        if own_addresses {
+            let addresses = self.world.stores().list::<Node>().flat_map(|node| &node.internal_ips);
+            ranges.extend(addresses.filter_map(|ip| ip.parse::<IpAddr>().ok()).map(IpNet::from));
+        }
+        IpNet::aggregate(&ranges).iter().map(IpNet::to_string).collect()
+    }
+
+    /// The Unix times, from `from` on, at which pods gave up addresses that others have got since. The newest is first.
+    pub fn handovers(&self, from: i64) -> Vec<(i64, IpAddr)> {
+        self.history.handovers(&self.world, from).into_iter().rev().collect()
+    }
+
     /// Whether a subnet is a TenantNetwork's, so that all namespaces in it have agreed to share it.
     pub fn is_tenant_subnet(&self, subnet: &str) -> bool {
         self.world.stores().tenant_of(Kind::Subnet, &Arc::from(subnet)).is_some()
@@ -66,12 +84,11 @@ impl Core {
         let own = usize::from(!connection.egress);
         let parties = [0, 1].map(|side| {
             let ip = connection.addresses[side];
-            let (pod, node) = match side == own {
-                true if local.pod.is_empty() => (None, world.stores().named(node)),
-                true => (ends::pod_at(world, &local.namespace, &local.pod, *time), None),
-                false => ends::owner_at(world, vpc, ip, *time),
-            };
-            Party { ip, pod, node }
+            if side == own {
+                Party::local(self, node, local, ip, *time)
+            } else {
+                Party::remote(self, vpc, ip, *time)
+            }
         });
         let mut ends = parties.each_ref().map(|party| end(party.ip, party));
         flow.truncated = parties.iter().any(has_too_many_labels);
@@ -90,9 +107,16 @@ impl Core {
                 .map(|name| format!("{}/{name}", pod.meta.namespace))
                 .collect();
         }
-        let seen = Seen { node, egress: connection.egress, parties, port };
-        let audited =
-            (connection.verdict == Verdict::Allowed).then(|| audit::denial(world, &seen, rank)).flatten();
+        let seen = Seen {
+            world,
+            history: &self.history,
+            time: *time,
+            node,
+            egress: connection.egress,
+            parties,
+            port,
+        };
+        let audited = (connection.verdict == Verdict::Allowed).then(|| seen.denial(&rule, rank)).flatten();
         (flow.verdict, flow.rule) =
             audited.map_or((connection.verdict, rule), |rule| (Verdict::Audited, rule));
         [flow.source, flow.destination] = ends;

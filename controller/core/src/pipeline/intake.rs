@@ -57,6 +57,9 @@ impl Core {
     }
 
     fn apply(&mut self, change: Change) {
+        if self.world.config.flows {
+            self.history.before(&self.world, &change, self.unix_s);
+        }
         match change.new {
             Some(object) => self.world.insert(self.unix_s, object),
             None => self.world.delete(&change.object),

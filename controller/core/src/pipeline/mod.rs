@@ -7,9 +7,11 @@
 
 mod audit;
 mod flows;
+mod history;
 mod inspect;
 mod intake;
 mod pacing;
+mod parties;
 mod preview;
 mod review;
 mod unreadable;
@@ -106,6 +108,7 @@ pub struct Core {
     /// The current warnings about tenant isolation.
     findings: BTreeMap<UnitKey, Vec<EventFact>>,
     pacer: Pacer,
+    history: history::History,
     /// The cost so far of the paced change that is being compiled.
     spent: Option<u64>,
 }
@@ -127,6 +130,7 @@ impl Core {
             held: BTreeSet::new(),
             findings: BTreeMap::new(),
             pacer: Pacer::default(),
+            history: Default::default(),
             spent: None,
         }
     }

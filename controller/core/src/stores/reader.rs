@@ -84,6 +84,15 @@ impl<'a> StoreReader<'a> {
         self.stores.of_kind(T::KIND).filter_map(|(_, object)| typed(object))
     }
 
+    /// The objects of a kind in one namespace, which is empty for a cluster-scoped kind.
+    pub(crate) fn in_namespace(self, kind: Kind, namespace: &str) -> impl Iterator<Item = &'a Object> {
+        self.record(StoreKey::List(kind));
+        let following = self.stores.objects.range(ObjectRef::namespaced(kind, namespace, "")..);
+        following
+            .take_while(move |(name, _)| name.kind == kind && *name.namespace == *namespace)
+            .map(|(_, object)| object)
+    }
+
     /// The names of all objects of a kind, likewise.
     pub(crate) fn names(self, kind: Kind) -> impl Iterator<Item = &'a Arc<str>> {
         self.record(StoreKey::List(kind));

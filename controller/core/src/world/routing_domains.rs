@@ -119,7 +119,7 @@ impl World {
     }
 
     /// The VPC and all that mutual peerings connect it to; none if it does not exist.
-    fn peered(&self, vpc: &str) -> BTreeSet<Arc<str>> {
+    pub(super) fn peered(&self, vpc: &str) -> BTreeSet<Arc<str>> {
         let peers = |vpc: &str| {
             let stored = self.vpcs.get(vpc).filter(|it| GeneratedFor::of(&it.object.meta).is_none());
             let peerings = stored.into_iter().flat_map(|vpc| &vpc.view.spec.vpc_peerings);

@@ -6,6 +6,7 @@
 mod admin_policies;
 mod adoption;
 mod attachments;
+mod audit;
 mod availability;
 mod collisions;
 mod database;
