@@ -2,18 +2,20 @@
 //!
 //! - `/livez`, `/healthz`: the event loop is running.
 //! - `/readyz`: all watches have synced, the northbound database is loaded and the Lease is accessible, on
-//!   leaders and followers alike. The body lists what is missing.
+//!   leaders and followers alike. The body lists what is missing. With `?exclude=northbound-outage`, the database only has
+//!   to have been loaded once, so that the Service of the flows API keeps its endpoints.
 //! - `/metrics`: requires TLS and authorization with `--secure-serving`.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use axum::Router;
-use axum::extract::State;
+use axum::extract::{RawQuery, State};
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
+use axum::{Extension, Router};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -24,6 +26,7 @@ use crate::telemetry::metrics::{Metrics, Shared, Statuses};
 const STUCK: Duration = Duration::from_secs(60);
 /// The same for a loop that computes or waits for a CPU.
 const ENDLESS: Duration = Duration::from_secs(30 * 60);
+const NOT_LOADED: &str = "northbound database is not loaded";
 
 /// State for the HTTP handlers.
 #[derive(Clone)]
@@ -55,7 +58,7 @@ impl Health {
         let database = self.shared.database();
         if !database.synced {
             let problem = database.last_error.map(|error| format!(": {error}")).unwrap_or_default();
-            reasons.push(format!("northbound database is not loaded{problem}"));
+            reasons.push(format!("{NOT_LOADED}{problem}"));
         }
         reasons.extend(self.election.obstacle());
         if self.stopping.is_cancelled() {
@@ -79,7 +82,7 @@ impl Health {
         Router::new()
             .route("/livez", get(live))
             .route("/healthz", get(live))
-            .route("/readyz", get(ready))
+            .route("/readyz", get(ready).layer(Extension(Arc::<AtomicBool>::default())))
             .with_state(self)
     }
 
@@ -109,8 +112,18 @@ async fn live(State(health): State<Health>) -> impl IntoResponse {
     response(&health.dead())
 }
 
-async fn ready(State(health): State<Health>) -> impl IntoResponse {
-    response(&health.unready())
+async fn ready(
+    State(health): State<Health>,
+    Extension(was_ready): Extension<Arc<AtomicBool>>,
+    RawQuery(query): RawQuery,
+) -> impl IntoResponse {
+    let mut reasons = health.unready();
+    if was_ready.fetch_or(reasons.is_empty(), Ordering::Relaxed)
+        && query.as_deref() == Some("exclude=northbound-outage")
+    {
+        reasons.retain(|reason| !reason.starts_with(NOT_LOADED));
+    }
+    response(&reasons)
 }
 
 async fn metrics(State(health): State<Health>) -> impl IntoResponse {

@@ -1,30 +1,37 @@
 //! Builds the JSON of an answer within a limit in bytes.
 
 use crds::flows::{Batch, Flow, trim_fairly};
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::value::RawValue;
+
+use super::format::Format;
 
 #[derive(Default)]
 pub(super) struct Answer {
     limit: usize,
+    format: Format,
+    pub(super) node_ranges: Vec<String>,
     /// Each flow with the namespace that it was recorded for, oldest first.
     flows: Vec<(String, Box<RawValue>)>,
     /// The bytes that were added since the last trim.
     added: usize,
     omitted: usize,
     truncated: bool,
+    /// Flows whose own pod is no longer known.
+    unjudged: usize,
 }
 
 impl Answer {
-    pub(super) fn new(limit: usize) -> Self {
-        Self { limit, ..Self::default() }
+    pub(super) fn new(limit: usize, format: Format) -> Self {
+        Self { limit, format, ..Self::default() }
     }
 
     pub(super) fn push(&mut self, flow: Flow) -> serde_json::Result<()> {
-        let json = to_raw_value(&flow)?;
-        let own = if flow.direction == "egress" { flow.source } else { flow.destination };
+        let own = if flow.direction == "egress" { &flow.source } else { &flow.destination };
+        let json = self.format.item(&flow, &own.namespace, self.flows.len() + self.omitted)?;
+        self.unjudged += usize::from(own.forgotten);
         self.truncated |= flow.truncated;
         self.added += json.get().len();
-        self.flows.push((own.namespace, json));
+        self.flows.push((own.namespace.clone(), json));
         if self.added > self.limit / 4 {
             self.trim();
         }
@@ -52,7 +59,11 @@ impl Answer {
         if self.truncated {
             batch.warnings.push("labels over 2 KiB and Services beyond the first 16 are left out".into());
         }
-        serde_json::to_vec(&batch)
+        if self.unjudged > 0 {
+            batch.warnings.push(format!("{} records are of pods that the controller does not remember, so audit mode cannot judge them", self.unjudged));
+        }
+        batch.node_ranges = self.node_ranges;
+        self.format.list(batch)
     }
 }
 
@@ -62,7 +73,7 @@ mod tests {
 
     #[test]
     fn a_large_namespace_loses_its_oldest_flows() {
-        let mut answer = Answer::new(1 << 20);
+        let mut answer = Answer::new(1 << 20, Format::Plain);
         for port in 0..2000 {
             let mut flow = Flow::default();
             flow.port = port;

@@ -1,18 +1,19 @@
 //! Answers queries for flow records, and divides the controller's time and memory between their namespaces.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{self, Path, State};
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use controller_core::pipeline::Core;
-use crds::flows::{Batch, Flow, MAX_NODE_BYTES, Query, Record, Rule};
+use crds::flows::{EGRESS_BIT, Flow, MAX_NODE_BYTES, OPEN_POINT, Query, Record, Rule};
 use secure::{Slot, Slots};
 
 use super::answer::Answer;
+use super::format::Format;
 use super::nodes::Nodes;
 use super::reader::Reader;
 use crate::kube::client::Api;
@@ -32,6 +33,11 @@ const PAUSE: Duration = Duration::from_millis(250);
 const PAUSE_PER_BYTE: Duration = Duration::from_micros(1);
 /// How long the event loop describes records between two inputs.
 const TIME_SLICE: Duration = Duration::from_millis(2);
+/// What `kubectl get flows` shows.
+const DEFAULT_SECONDS: i64 = 300;
+/// These are sent to each node in the URL.
+const MAX_HANDOVERS: usize = 1000;
+const JSON: [(header::HeaderName, &str); 1] = [(header::CONTENT_TYPE, "application/json")];
 
 type Records = std::vec::IntoIter<(Arc<str>, Record)>;
 
@@ -61,7 +67,18 @@ pub(super) async fn list(
     State(server): State<Arc<Server>>,
     namespace: Option<Path<String>>,
     extract::Query(mut query): extract::Query<Query>,
+    extract::Query(parameters): extract::Query<HashMap<String, String>>,
+    headers: HeaderMap,
 ) -> Result<Response, StatusCode> {
+    if ["watch", "labelSelector", "fieldSelector"].iter().any(|name| parameters.contains_key(*name)) {
+        return Ok((StatusCode::BAD_REQUEST, "flows have no watch and no selectors; use `weir flows`")
+            .into_response());
+    }
+    let format = Format::of(&headers, &parameters);
+    if format != Format::Plain && !parameters.contains_key("from") {
+        query.from = -DEFAULT_SECONDS;
+        query.merge = true;
+    }
     query.namespace = namespace.map(|Path(name)| name);
     let name = query.namespace.as_deref().unwrap_or_default();
     let Some(_open) = server.open.try_acquire(name) else {
@@ -70,7 +87,7 @@ pub(super) async fn list(
     };
     let turn = Arc::new(server.turns.acquire(name).await);
     // In a task of its own, so that a client cannot avoid its pause by disconnecting.
-    let answer = tokio::spawn(async move { server.answer(query, turn).await });
+    let answer = tokio::spawn(async move { server.answer(query, format, turn).await });
     answer.await.map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?
 }
 
@@ -87,7 +104,12 @@ impl Server {
         }
     }
 
-    async fn answer(&self, mut query: Query, turn: Arc<Slot>) -> Result<Response, StatusCode> {
+    async fn answer(
+        &self,
+        mut query: Query,
+        format: Format,
+        turn: Arc<Slot>,
+    ) -> Result<Response, StatusCode> {
         query.to = jiff::Timestamp::now().as_second() - DELAY_SECONDS;
         if query.from <= 0 {
             query.from = query.to.saturating_add(query.from);
@@ -95,9 +117,9 @@ impl Server {
         let mut reader = None;
         if let Some(name) = &query.namespace {
             let Some(found) = Reader::get(&self.api, name).await? else {
-                let mut batch = Batch::<Flow>::new(query.to.max(query.from));
-                batch.warnings.push(format!("namespace {name} does not exist"));
-                return Ok(Json(batch).into_response());
+                let warnings = vec![format!("namespace {name} does not exist")];
+                let empty = Answer::new(0, format).finish(query.to.max(query.from), warnings);
+                return Ok((JSON, empty.map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?).into_response());
             };
             query.from = query.from.max(found.created);
             reader = Some(found);
@@ -108,8 +130,10 @@ impl Server {
         query.max_bytes = Some(max_bytes);
 
         let _running = self.running.acquire(if restricted { "restricted" } else { "other" }).await;
-        let json =
-            self.collect(&query, reader, 2 * max_bytes).await.ok_or(StatusCode::SERVICE_UNAVAILABLE)?;
+        let json = self
+            .collect(query, reader, Answer::new(2 * max_bytes, format))
+            .await
+            .ok_or(StatusCode::SERVICE_UNAVAILABLE)?;
         if restricted {
             let pause = PAUSE + PAUSE_PER_BYTE.mul_f64(json.len() as f64);
             let turn = turn.clone();
@@ -119,14 +143,27 @@ impl Server {
             });
         }
         let body = Bytes::from_owner(Unsent { json, _turn: turn });
-        Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
+        Ok((JSON, body).into_response())
     }
 
-    async fn collect(&self, query: &Query, reader: Option<Reader>, limit: usize) -> Option<Vec<u8>> {
+    async fn collect(&self, mut query: Query, reader: Option<Reader>, mut answer: Answer) -> Option<Vec<u8>> {
         let nodes = self.questions.ask(|core| core.ready().then(|| core.node_addresses())).await??;
-        let batch = self.nodes.records(nodes, query).await;
+        let mut handovers = Vec::new();
+        if query.merge {
+            let from = query.from;
+            let unrestricted = reader.as_ref().is_none_or(|reader| !reader.restricted);
+            handovers = self.questions.ask(move |core| core.handovers(from)).await?;
+            answer.node_ranges = self.questions.ask(move |core| core.node_ranges(unrestricted)).await?;
+        }
+        let newest = handovers.iter().take(MAX_HANDOVERS).map(|(time, ip)| format!("{ip}@{time}"));
+        query.handovers = Vec::from_iter(newest).join(",");
+        let mut batch = self.nodes.records(nodes, &query).await;
+        if handovers.len() > MAX_HANDOVERS {
+            batch
+                .warnings
+                .push("some reused addresses show only their last pod; ask for a shorter time".into());
+        }
         let mut records = batch.items.into_iter();
-        let mut answer = Answer::new(limit);
         while records.len() > 0 {
             let rules = self.rules.clone();
             let reader = reader.clone();
@@ -151,7 +188,11 @@ fn describe(
     for (node, record) in records.by_ref() {
         let (connection, ..) = &record;
         let rule = rules.get(connection.rule).unwrap_or_else(|| {
-            let kind = if connection.rule == 0 { "HostFirewall" } else { "Unknown" };
+            let kind = match connection.rule & !EGRESS_BIT {
+                0 => "HostFirewall",
+                OPEN_POINT => "Open",
+                _ => "Unknown",
+            };
             (Rule::new(kind, "", None), (i64::MAX, 0))
         });
         let mut flow = core.describe(&node, &record, rule);

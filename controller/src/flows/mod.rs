@@ -3,6 +3,7 @@
 //! Only the API server can connect. It has checked by then that the user may list flows in the namespace of the path.
 
 mod answer;
+mod format;
 mod list;
 mod nodes;
 mod reader;
@@ -29,6 +30,7 @@ use crate::questions::Questions;
 const PORT: u16 = 10663;
 const AUTHENTICATION: &str = "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
 const RETRY: Duration = Duration::from_secs(5);
+const ROTATION_CHECK: Duration = Duration::from_secs(10);
 
 /// Starts sampling and the API, or removes what is left of the former.
 pub(crate) fn start(
@@ -44,33 +46,51 @@ pub(crate) fn start(
     let Some(rules) = rules else { return Ok(()) };
     let server = Arc::new(Server::new(api.clone(), questions, rules));
     let api = api.clone();
-    let stopped = stop.clone();
     tokio::spawn(stop.clone().run_until_cancelled_owned(async move {
-        while let Err(error) = serve(&api, server.clone(), stopped.clone()).await {
-            tracing::warn!("failed to serve flow records; retrying: {error:#}");
-            tokio::time::sleep(RETRY).await;
+        loop {
+            if let Err(error) = serve(&api, server.clone()).await {
+                tracing::warn!("failed to serve flow records; retrying: {error:#}");
+                tokio::time::sleep(RETRY).await;
+            }
         }
     }));
     Ok(())
 }
 
-async fn serve(api: &Api, server: Arc<Server>, stop: CancellationToken) -> anyhow::Result<()> {
+/// The authorities and the names of the API server's client certificates.
+async fn front_proxy(api: &Api) -> anyhow::Result<(String, Vec<String>)> {
     let settings = api.get(AUTHENTICATION, RETRY).await.map_err(|error| anyhow::anyhow!("{error}"))?;
     let settings: Value = serde_json::from_slice(&settings)?;
     let text = |key: &str| settings["data"][key].as_str();
     let authorities =
         text("requestheader-client-ca-file").context("the API server has no aggregation layer")?;
     let names = serde_json::from_str::<Option<_>>(text("requestheader-allowed-names").unwrap_or("[]"))?;
-    let tls = secure::front_proxy_config(authorities, names.unwrap_or_default())?;
+    Ok((authorities.into(), names.unwrap_or_default()))
+}
+
+/// Serves until the API server's certificates change.
+async fn serve(api: &Api, server: Arc<Server>) -> anyhow::Result<()> {
+    let trusted = front_proxy(api).await?;
+    let tls = secure::front_proxy_config(&trusted.0, trusted.1.clone())?;
+    let rotated = async {
+        while !front_proxy(api).await.is_ok_and(|current| current != trusted) {
+            tokio::time::sleep(ROTATION_CHECK).await;
+        }
+    };
     let ip: IpAddr = std::env::var("POD_IP").context("POD_IP")?.parse()?;
     let listener = TcpListener::bind(SocketAddr::new(ip, PORT)).await.context("failed to listen")?;
     let resources = json!({
-        "kind": "APIResourceList", "apiVersion": "v1", "groupVersion": API.trim_start_matches("/apis/"),
+        "kind": "APIResourceList", "apiVersion": "v1", "groupVersion": format::api_version(),
         "resources": [{ "name": "flows", "singularName": "flow", "namespaced": true, "kind": "Flow", "verbs": ["list"] }],
     });
     let routes = Router::new()
         .route(API, get(Json(resources)))
         .route(&format!("{API}/flows"), get(list))
         .route(&format!("{API}/namespaces/{{namespace}}/flows"), get(list));
-    Ok(secure::serve(listener, tls, routes.with_state(server), Router::new(), stop).await?)
+    let stop = CancellationToken::new();
+    let _close_connections = stop.clone().drop_guard();
+    tokio::select! {
+        result = secure::serve(listener, tls, routes.with_state(server), Router::new(), stop) => Ok(result?),
+        () = rotated => Ok(()),
+    }
 }

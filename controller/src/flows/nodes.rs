@@ -72,6 +72,7 @@ impl Nodes {
             format!("/flows?from={}&to={}&merge={}&max_bytes={max_bytes}", query.from, query.to, query.merge);
         path.extend(query.namespace.iter().map(|name| format!("&namespace={name}")));
         path.extend(query.namespace_uid.iter().map(|uid| format!("&namespace_uid={uid}")));
+        path += &format!("&handovers={}", query.handovers);
         let path = &path;
         let reading = &Semaphore::new(READ_AT_ONCE);
         let ask = |(node, ip)| async move { (node, self.ask(ip, path, reading).await) };

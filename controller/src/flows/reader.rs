@@ -58,10 +58,11 @@ impl Reader {
         }
         for end in [&mut flow.source, &mut flow.destination] {
             if end.namespace != self.namespace {
-                let End { address, namespace, node, .. } = std::mem::take(end);
+                let End { address, namespace, node, forgotten, .. } = std::mem::take(end);
                 end.address = address;
                 end.namespace = namespace;
-                end.node = node;
+                end.node = node; // To a restricted namespace, this would show which addresses of a scan are in use.
+                end.forgotten = forgotten && (!self.restricted || in_tenant_network);
             }
         }
     }

@@ -276,7 +276,8 @@ spec:
               drop: ["ALL"]
           resources: {{ toJson .Values.controller.resources }}
           readinessProbe:
-            httpGet: {port: 10660, path: /readyz}
+            # Kubernetes deletes no namespace while the flows API has no ready pod.
+            httpGet: {port: 10660, path: "/readyz{{ with .Values.flows }}{{ if .enabled }}?exclude=northbound-outage{{ end }}{{ end }}"}
             periodSeconds: 3
             timeoutSeconds: 3
           livenessProbe:
