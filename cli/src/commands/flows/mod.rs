@@ -1,7 +1,8 @@
-//! `weir flows`: the records of the aggregated API `flows.kubeovn.io`. It needs no other right than to list those.
+//! `weir flows`: the records of the aggregated API `flows.kubeovn.io`. The right to list those is enough.
 
 mod filter;
 pub(super) mod map;
+mod selectors;
 mod suggest;
 
 use std::process::ExitCode;
