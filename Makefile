@@ -116,6 +116,8 @@ lint: bootstrap ui-tools site ## Format, clippy, dependency policy, generated fi
 	  deploy/scripts/southbound.sh deploy/scripts/start-ic-db.sh deploy/scripts/watchdog.sh deploy/scripts/healthcheck.sh \
 	  deploy/scripts/start-ipsec.sh deploy/scripts/supervise.sh deploy/scripts/ipsec/command.sh tests/lab/kernel/*.sh tests/lab/kubevirt/*.sh \
 	  cli/src/commands/migrate/node.sh tests/e2e/lifecycle/migrate/stand-in.sh
+	@echo "== go vet"
+	@if command -v go >/dev/null; then CGO_ENABLED=0 go vet tests/e2e/tests/domain_names/clients/client.go; fi
 	@echo "== eslint, types, and whether cli/ui/dist is current"
 	@npm --prefix cli/ui run --silent lint
 	@echo "== documentation of the OVSDB client"

@@ -125,3 +125,26 @@ impl Stream {
         wait(&format!("the flow to {} to get {expected:?}", self.0.peer_addr()?), expected, || self.ask())
     }
 }
+
+/// Both ends of a TCP connection that stays open.
+pub struct Conversation {
+    client: TcpStream,
+    server: TcpStream,
+}
+
+impl Conversation {
+    /// Connects to a new listener of `server`.
+    pub fn open(client: &Host, server: &Host, to: (IpAddr, u16)) -> Result<Self> {
+        let listener = server.run(|| Ok(TcpListener::bind(to)?))?;
+        let client = client.run(|| Ok(TcpStream::connect_timeout(&to.into(), CONNECT)?))?;
+        let server = listener.accept()?.0;
+        server.set_read_timeout(Some(Duration::from_secs(5)))?;
+        Ok(Self { client, server })
+    }
+
+    /// Sends a byte to the server.
+    pub fn say(&mut self) -> Result<()> {
+        self.client.write_all(b"!")?;
+        self.server.read_exact(&mut [0]).map_err(|error| anyhow!("the open connection was cut: {error}"))
+    }
+}

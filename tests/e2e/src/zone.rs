@@ -1,13 +1,15 @@
 //! The zone `example.com` on the lab's outside host, behind the cluster's CoreDNS.
 //!
 //! `www` has another address in every 25th answer. A name whose first label is an address with dashes, such as
-//! `10-0-0-1.cdn.example.com`, has that address. All TTLs are one second.
+//! `10-0-0-1.cdn.example.com`, has that address, and `alias.NAME` is an alias of NAME. `rotating` has another address
+//! in every answer, `many.cdn` has 120 addresses, and names below `dead` get no answer. All TTLs are one second.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use hickory_proto::op::{Message, Query};
+use hickory_proto::rr::rdata::CNAME;
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use lab::api;
 use lab::checks::probe;
@@ -50,17 +52,22 @@ impl<'a> Zone<'a> {
         let dns = (probe::cluster_ips(&cluster.lab, SYSTEM, "kube-dns")?[0], 53).into();
         let zone = Self { cluster, corefile, server, dns };
         let socket = Host::lab(cluster, "out")?.run(|| Ok(UdpSocket::bind((server, PORT))?))?;
-        std::thread::spawn(move || serve(&socket, server));
+        let outside = outside_address(cluster, false).ok();
+        std::thread::spawn(move || serve(&socket, server, outside));
+        let many = Vec::from_iter(
+            (FIRST..FIRST + 120).map(|host| format!("{} many.cdn.example.com", address(server, host))),
+        );
+        let hosts = format!("hosts /dev/null {{\n{}\nttl 1\nfallthrough\n}}", many.join("\n"));
         zone.configure(
             "replace",
-            &format!("{}\nexample.com {{\n  forward . {server}:{PORT}\n}}\n", zone.corefile),
+            &format!("{}\nexample.com {{\n{hosts}\n  forward . {server}:{PORT} {{\n    prefer_udp\n    max_fails 0\n  }}\n}}\n", zone.corefile),
         )?;
         Ok(zone)
     }
 
     /// An address of the outside host that `www` never has.
     pub fn spare(&self, number: u8) -> IpAddr {
-        address(self.server, 250 - number).into()
+        address(self.server, 254 - number).into()
     }
 
     fn configure(&self, route: &str, corefile: &str) -> Result<()> {
@@ -117,20 +124,34 @@ fn address(server: Ipv4Addr, host: u8) -> Ipv4Addr {
     [a, b, c, host].into()
 }
 
-fn serve(socket: &UdpSocket, server: Ipv4Addr) -> Result<()> {
-    let (mut buffer, mut changing) =
-        ([0; 1500], (0..).map(|count| FIRST + (count / ANSWERS_PER_ADDRESS % 100) as u8));
-    loop {
+/// `six` has the address `ipv6`.
+fn serve(socket: &UdpSocket, server: Ipv4Addr, ipv6: Option<IpAddr>) -> Result<()> {
+    let mut buffer = [0; 1500];
+    let numbered = |number: usize| IpAddr::from(address(server, FIRST + (number % 100) as u8));
+    for count in 0.. {
         let (length, client) = socket.recv_from(&mut buffer)?;
         let mut message = Message::from_vec(&buffer[..length])?.into_response();
-        let name = message.queries.first().context("no question")?.name.clone();
-        let ip = match name.to_ascii().split('.').next().unwrap_or_default() {
-            "www" => changing.next().map(|host| address(server, host)),
-            label => label.replace('-', ".").parse().ok(),
+        message.metadata.recursion_available = true;
+        let question = message.queries.first().context("no question")?.clone();
+        let mut name = question.name;
+        if name.to_ascii().starts_with("alias.") {
+            message.add_answer(Record::from_rdata(name.clone(), 1, RData::CNAME(CNAME(name.base_name()))));
+            name = name.base_name();
+        }
+        let text = name.to_lowercase().to_ascii();
+        let addresses = match text.split('.').next().unwrap_or_default() {
+            _ if text.contains(".dead.") => continue,
+            "www" => vec![numbered(count / ANSWERS_PER_ADDRESS)],
+            "rotating" => vec![numbered(count)],
+            "six" => Vec::from_iter(ipv6),
+            label => Vec::from_iter(label.replace('-', ".").parse().ok()),
         };
-        message.add_answers(ip.map(|ip| Record::from_rdata(name, 1, RData::A(ip.into()))));
+        let records =
+            addresses.into_iter().map(RData::from).filter(|data| data.record_type() == question.query_type);
+        message.add_answers(records.map(|data| Record::from_rdata(name.clone(), 1, data)));
         socket.send_to(&message.to_vec()?, client)?;
     }
+    Ok(())
 }
 
 /// The name in `domain` that has this address.
@@ -140,13 +161,43 @@ pub fn name_of(ip: IpAddr, domain: &str) -> String {
 
 /// Looks up a name's IPv4 address once, from the current thread's network namespace.
 pub fn look_up(server: SocketAddr, name: &str) -> Result<IpAddr> {
-    let socket = UdpSocket::bind(if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
-    let (mut query, mut buffer) = (Message::query(), [0; 1500]);
-    query.add_query(Query::query(Name::from_ascii(name)?, RecordType::A));
-    socket.set_read_timeout(Some(Duration::from_secs(5)))?;
-    socket.connect(server)?;
-    socket.send(&query.to_vec()?)?;
-    let length = socket.recv(&mut buffer).with_context(|| format!("no answer for {name}"))?;
-    let answers = Message::from_vec(&buffer[..length])?.answers;
-    answers.iter().find_map(|record| record.data.ip_addr()).with_context(|| format!("{name} has no address"))
+    Resolver::new(server)?.look_up(name)
+}
+
+/// A resolver that keeps its socket.
+pub struct Resolver(UdpSocket);
+
+impl Resolver {
+    /// In the current thread's network namespace.
+    pub fn new(server: SocketAddr) -> Result<Self> {
+        let socket = UdpSocket::bind(if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
+        socket.set_read_timeout(Some(Duration::from_secs(5)))?;
+        socket.connect(server)?;
+        Ok(Self(socket))
+    }
+
+    /// Sends a query for a name's IPv4 addresses, and returns its ID.
+    pub fn send(&self, name: &str) -> Result<u16> {
+        let mut query = Message::query();
+        query.add_query(Query::query(Name::from_ascii(name)?, RecordType::A));
+        self.0.send(&query.to_vec()?)?;
+        Ok(query.metadata.id)
+    }
+
+    /// Sends that query once, and returns the first address.
+    pub fn look_up(&self, name: &str) -> Result<IpAddr> {
+        let id = self.send(name)?;
+        let mut buffer = [0; 1500];
+        loop {
+            let length = self.0.recv(&mut buffer).with_context(|| format!("no answer for {name}"))?;
+            let answer = Message::from_vec(&buffer[..length])?;
+            if answer.metadata.id == id {
+                return answer
+                    .answers
+                    .iter()
+                    .find_map(|record| record.data.ip_addr())
+                    .with_context(|| format!("{name} has no address"));
+            }
+        }
+    }
 }

@@ -49,10 +49,10 @@ impl Drop for ThirdNode<'_> {
 }
 
 /// Keeps the databases down until dropped.
-struct DatabaseOutage<'a>(&'a Cluster);
+pub(crate) struct DatabaseOutage<'a>(&'a Cluster);
 
 impl<'a> DatabaseOutage<'a> {
-    fn begin(cluster: &'a Cluster) -> Result<Self> {
+    pub(crate) fn begin(cluster: &'a Cluster) -> Result<Self> {
         let away = Self(cluster);
         cluster.kubectl(&["-n", SYSTEM, "scale", "deployment/ovn-central", "--replicas=0"])?;
         cluster.wait_system("ovn-central", 0)?;

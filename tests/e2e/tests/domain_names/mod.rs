@@ -1,18 +1,21 @@
 //! `examples/domain-names.yaml`, with a zone whose addresses keep changing.
 
+mod clients;
+mod resolvers;
+
 use std::collections::BTreeSet;
-use std::io::{Read, Write};
-use std::net::{IpAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
+use e2e::databases::ko;
 use e2e::manifest::Manifest;
 use e2e::network::Made;
 use e2e::servers::{self, eventually};
-use e2e::sockets::Host;
+use e2e::sockets::{Conversation, Host};
 use e2e::workload::Namespace;
-use e2e::zone::{self, Zone, look_up, name_of};
+use e2e::zone::{self, Resolver, Zone, look_up, name_of};
 use e2e::{apply, cluster_test};
 use lab::checks::example::{self, ready_pod};
 use lab::progress::{Look, wait_for};
@@ -68,13 +71,12 @@ fn the_first_connection_after_a_lookup_succeeds(cluster: &Cluster) -> Result<()>
 #[apply(cluster_test)]
 fn connections_outlive_the_ttl_and_lookups_the_daemon(cluster: &Cluster) -> Result<()> {
     with_example(cluster, |zone, client| {
-        let (ip, other) = (zone.spare(2), name_of(zone.spare(3), "example.com"));
-        let listener = Host::lab(cluster, "out")?.run(|| Ok(TcpListener::bind((ip, PORT + 1))?))?;
-        let mut open = client.run(|| {
-            let ip = look_up(zone.dns, &name_of(ip, ALLOWED))?;
-            Ok(TcpStream::connect_timeout(&(ip, PORT + 1).into(), Duration::from_secs(2))?)
-        })?;
-        let mut accepted = listener.accept()?.0;
+        let other = name_of(zone.spare(3), "example.com");
+        let outside = Host::lab(cluster, "out")?;
+        let resolver = client.run(|| Resolver::new(zone.dns))?;
+        let ip = resolver.look_up(&name_of(zone.spare(2), ALLOWED))?;
+        let mut open = Conversation::open(client, &outside, (ip, PORT + 1))?;
+        let unused = resolver.look_up(&name_of(zone.spare(6), ALLOWED))?;
 
         in_a_custom_vpc(cluster, zone)?;
         another_server_allows_nothing(cluster, zone, client)?;
@@ -84,7 +86,8 @@ fn connections_outlive_the_ttl_and_lookups_the_daemon(cluster: &Cluster) -> Resu
         std::thread::scope(|scope| {
             let restart = scope.spawn(|| cluster.wait_system("kube-ovn-cni", 2));
             while !restart.is_finished() {
-                unanswered += usize::from(client.run(|| look_up(zone.dns, &other)).is_err());
+                unanswered += usize::from(resolver.look_up(&other).is_err());
+                std::thread::sleep(Duration::from_millis(10));
             }
             restart.join().unwrap()
         })?;
@@ -93,15 +96,52 @@ fn connections_outlive_the_ttl_and_lookups_the_daemon(cluster: &Cluster) -> Resu
         eventually("a new address to work", || client.run(|| fetch(zone, &name_of(zone.spare(4), ALLOWED))))?;
 
         wait_for("the address to expire", PATIENCE, || {
-            let listed =
-                cluster.kubectl(&["get", "dnsnameresolvers", "-o", "json"])?.contains(&format!("\"{ip}\""));
+            let listed = cluster
+                .kubectl(&["get", "dnsnameresolvers", "-o", "json"])?
+                .contains(&format!("\"{unused}\""));
             Ok(if listed { Look::NotYet("it is listed".into()) } else { Look::Ready(()) })
         })?;
-        client.expect((ip, PORT), None)?;
-        open.write_all(b"!")?;
-        accepted.set_read_timeout(Some(Duration::from_secs(5)))?;
-        accepted.read_exact(&mut [0]).context("the open connection was cut")
+        client.expect((unused, PORT), None)?;
+        resolver.look_up(&other)?;
+        open.say()?;
+        let pod = ready_pod(&cluster.lab, NAMESPACE, "client")?.name;
+        for (ip, denied) in [(ip, false), (unused, true)] {
+            let trace = ko(cluster, &format!("trace {NAMESPACE}/{pod} {ip} tcp {PORT} --brief"))?;
+            ensure!(trace.to_lowercase().contains("dropped") == denied, "{trace}");
+        }
+
+        add_name(cluster, "other.example.com")?;
+        open.say().context("after a name was added")?;
+        let _deny = earlier_policy(cluster, "Deny", ip)?;
+        ensure!(open.say().is_err(), "a Deny rule of a higher priority spares the open connection");
+        Ok(())
     })
+}
+
+fn add_name(cluster: &Cluster, name: &str) -> Result<()> {
+    let patch = json!([{ "op": "add", "path": "/spec/egress/1/to/0/domainNames/-", "value": name }]);
+    cluster.kubectl(&[
+        "patch",
+        "clusternetworkpolicy",
+        NAMESPACE,
+        "--type=json",
+        "-p",
+        &patch.to_string(),
+    ])?;
+    cluster.settle_flows()
+}
+
+/// A policy for one address, which goes before the example's.
+fn earlier_policy<'a>(cluster: &'a Cluster, action: &str, ip: IpAddr) -> Result<Manifest<'a>> {
+    let rule = json!({"action": action, "to": [{"networks": [format!("{ip}/32")]}]});
+    let subject = json!({"namespaces": {"matchLabels": {"kubernetes.io/metadata.name": NAMESPACE}}});
+    let policy = json!({
+        "apiVersion": "policy.networking.k8s.io/v1alpha2", "kind": "ClusterNetworkPolicy", "metadata": {"name": "earlier"},
+        "spec": {"tier": "Admin", "priority": 19, "subject": subject, "egress": [rule]},
+    });
+    let manifest = Manifest::apply(cluster, &policy.to_string())?;
+    cluster.settle_flows()?;
+    Ok(manifest)
 }
 
 fn in_a_custom_vpc(cluster: &Cluster, zone: &Zone<'_>) -> Result<()> {
@@ -124,13 +164,8 @@ fn in_a_custom_vpc(cluster: &Cluster, zone: &Zone<'_>) -> Result<()> {
 }
 
 fn another_server_allows_nothing(cluster: &Cluster, zone: &Zone<'_>, client: &Host) -> Result<()> {
-    let rule = json!({"action": "Accept", "to": [{"networks": [format!("{}/32", zone.server)]}]});
-    let subject = json!({"namespaces": {"matchLabels": {"kubernetes.io/metadata.name": NAMESPACE}}});
-    let policy = json!({
-        "apiVersion": "policy.networking.k8s.io/v1alpha2", "kind": "ClusterNetworkPolicy", "metadata": {"name": "own-dns"},
-        "spec": {"tier": "Admin", "priority": 19, "subject": subject, "egress": [rule]},
-    });
-    let (_policy, name) = (Manifest::apply(cluster, &policy.to_string())?, name_of(zone.spare(5), ALLOWED));
+    let _policy = earlier_policy(cluster, "Accept", zone.server.into())?;
+    let name = name_of(zone.spare(5), ALLOWED);
     let ip = eventually("the other server's answer", || {
         client.run(|| look_up((zone.server, zone::PORT).into(), &name))
     })?;

@@ -1,5 +1,9 @@
 //! `examples/flows.yaml`: flow records, suggested policies and audit mode.
 
+mod api_service;
+mod audit;
+mod suggest;
+
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
