@@ -36,6 +36,17 @@ fn narrows(new: &Row, old: &Row) -> bool {
         && (lowered || (to_node && new.i64("priority") == old.i64("priority")))
 }
 
+/// Whether an exemption of a node has a successor for the same address that names the node's port group.
+fn names_ports(new: &Row, old: &Row) -> bool {
+    let Some(group) = old.map_get("external_ids", "parent").filter(|name| name.starts_with("node.")) else {
+        return false;
+    };
+    let [before, after] = [old, new].map(|row| row.str("match").unwrap_or_default().replace(['{', '}'], ""));
+    ["direction", "action", "priority"].iter().all(|column| new.get(column) == old.get(column))
+        && after.contains(&format!("port == @{group} "))
+        && before.split(" && ").filter(|term| !term.contains('$')).all(|term| after.contains(term))
+}
+
 /// Starts on a stored state and checks that no address changes. Returns the rows that were deleted
 /// without a successor.
 async fn open(state: &str, flags: &[&str]) -> (Rig, Controller, Vec<Arc<Row>>) {
@@ -91,7 +102,7 @@ async fn open_with(
                 }
             }
             Some(_) => {}
-            None if rows(&after).any(|new| narrows(new, old))
+            None if rows(&after).any(|new| narrows(new, old) || names_ports(new, old))
                 || is_divided(old, &after)
                 || is_merged(old, &after) => {}
             None => deleted.push(old.clone()),

@@ -162,7 +162,7 @@ impl Rule {
     }
 }
 
-fn ports(protocol: &str, ranges: &[RangeInclusive<u16>]) -> String {
+pub(super) fn ports(protocol: &str, ranges: &[RangeInclusive<u16>]) -> String {
     let clause = |range: &RangeInclusive<u16>| match (range.start(), range.end()) {
         (first, last) if first == last => format!("{protocol}.dst == {first}"),
         (first, last) => format!("{first} <= {protocol}.dst <= {last}"),

@@ -10,7 +10,7 @@ use std::ops::RangeInclusive;
 use crds::names;
 use crds::net::DualIps;
 
-use super::acl::{Addresses, Direction, Rule};
+use super::acl::{self, Direction};
 use super::admin_policy::LAST;
 use super::policy::{DROP, NODE};
 use super::rows::{self, DEFAULT_TIER};
@@ -34,30 +34,23 @@ pub(super) fn allow(view: &dyn View, node: &str, addresses: impl Iterator<Item =
     let group = RowKey::new(Table::PortGroup, names::node_group(node));
     for address in addresses {
         let ip = rows::ip_field(&address);
-        let between = |node, pod| format!("{ip}.{node} == {address} && {ip}.{pod} == ${}_{ip}", group.key);
-        Direction::Ingress
-            .acl(&group, (DEFAULT_TIER, NODE), &between("src", "dst"), "allow-related")
-            .add(facts);
+        // Without the port in a match, every node would install the flows of all nodes' pods.
+        let from_node = Direction::Ingress.of_group(&group, &format!("{ip}.src == {address}"));
+        let to_node = Direction::Egress.of_group(&group, &format!("{ip}.dst == {address}"));
+        Direction::Ingress.acl(&group, (DEFAULT_TIER, NODE), &from_node, "allow-related").add(facts);
         let (priority, action) = if view.config().enable_anp {
-            Direction::Egress.acl(&group, LAST, &between("dst", "src"), "allow-related").add(facts);
+            Direction::Egress.acl(&group, LAST, &to_node, "allow-related").add(facts);
             (DROP, "pass")
         } else {
             (NODE, "allow-related")
         };
         let forwarded = forwarded(view.stores(), node, address);
-        let listeners = Rule {
-            destinations: vec![Addresses { cidrs: [address.into()].into(), ..Addresses::default() }],
-            ports: Protocol::ALL
-                .into_iter()
-                .map(|protocol| (protocol, others(&forwarded, protocol)))
-                .collect(),
-            ..Rule::default()
-        };
-        let icmp = format!("{ip}.dst == {address} && icmp{}", if address.is_ipv4() { 4 } else { 6 });
-        for matching in listeners.matches().into_iter().map(|(_, matching)| matching).chain([icmp]) {
-            let matching = Direction::Egress.of_group(&group, &matching);
-            Direction::Egress.acl(&group, (DEFAULT_TIER, priority), &matching, action).add(facts);
-        }
+        // One ACL, because northd rebuilds all ACLs of a switch for each pod and endpoint.
+        let listeners =
+            Protocol::ALL.map(|protocol| acl::ports(protocol.name(), &others(&forwarded, protocol)));
+        let icmp = if address.is_ipv4() { "icmp4" } else { "icmp6" };
+        let matching = format!("{to_node} && ({} || {icmp})", listeners.join(" || "));
+        Direction::Egress.acl(&group, (DEFAULT_TIER, priority), &matching, action).add(facts);
     }
 }
 
