@@ -221,8 +221,11 @@ fn missing_fields_are_visible() {
             && text.contains("ExternalNetworkNotReady"),
         "{text}"
     );
-    // With external networks neighbours are learnt from requests.
-    assert!(text.contains("without Keys({\"always_learn_from_arp_request\"})"), "{text}");
+    // An external network does not make the router learn from all requests.
+    assert!(
+        text.contains("always_learn_from_arp_request") && !text.contains("without Keys({\"always_learn"),
+        "{text}"
+    );
     assert!(text.contains("ovn-cluster|blue|dst-ip|0.0.0.0/0|100.64.0.1"), "{text}");
     assert!(text.contains("ovn-cluster|blue|dst-ip|10.9.0.0/16|10.16.0.9"), "{text}");
 }

@@ -89,12 +89,10 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
 }
 
 fn router(view: &dyn View, name: &str, spec: &crds::VpcSpec, facts: &mut Facts) {
-    // With external networks, peers, or an underlay that it routes for, OVN must learn
-    // neighbours from ARP requests.
+    // With peers, or an underlay that it routes for, a router must learn neighbors from all ARP requests. On an external
+    // network, that would give each router a binding for every other. Announcements update existing bindings in any case.
     let subnets = view.vpc_subnets(name);
-    let learns = spec.enable_external
-        || !spec.extra_external_subnets.is_empty()
-        || !spec.vpc_peerings.is_empty()
+    let learns = !spec.vpc_peerings.is_empty()
         || subnets.iter().any(|s| view.subnet(s).is_some_and(|s| s.spec.u2o_interconnection));
     let options = [("mac_binding_age_threshold", "300"), ("dynamic_neigh_routers", "true")];
     const LEARNING: &str = "always_learn_from_arp_request";
