@@ -23,7 +23,7 @@ pub(crate) const VARIABLE: &str = "weir_";
 const RANK: (i64, i64) = (0, 1000);
 
 impl Balancer {
-    /// The six load balancers that every VPC has, in the order of [`Config::cluster_load_balancers`].
+    /// The six load balancers that a Vpc's status names, in the order of [`Config::cluster_load_balancers`].
     pub(crate) fn standard(vpc: &str) -> impl Iterator<Item = Self> {
         [None, Some(ServiceSpec::DEFAULT_AFFINITY)].into_iter().flat_map(move |affinity| {
             Protocol::ALL.map(|protocol| Self {
@@ -43,7 +43,15 @@ impl Balancer {
             let shards = (0..balancer.shards(view)).map(Some);
             [None].into_iter().chain(shards).map(move |shard| Self { shard, ..balancer.clone() })
         };
-        Self::standard(vpc).flat_map(with_shards).collect()
+        let exists = |it: &Self| view.stores().in_database(Table::LoadBalancer, &it.row(view.config()).key);
+        Self::standard(vpc).filter(|it| !it.is_on_demand(view) || exists(it)).flat_map(with_shards).collect()
+    }
+
+    /// Whether its first Service creates it. Empty rows cost northd a third of its time among many VPCs, but before 26.03
+    /// OVN can miss the hairpin flows of a row that is attached later. A standard row then stays, since deleting it makes
+    /// northd recompute everything.
+    pub(super) fn is_on_demand(&self, view: &dyn View) -> bool {
+        !self.is_standard() || (self.vpc != view.config().cluster_router && is_ovn_26_03(view))
     }
 
     /// For a change of one VIP, OVN recomputes all VIPs of its row.
@@ -62,7 +70,7 @@ impl Balancer {
         Self { shard, ..self }
     }
 
-    pub(super) fn is_standard(&self) -> bool {
+    fn is_standard(&self) -> bool {
         self.template.is_none() && self.custom_timeout().is_none() && !self.retransmits
     }
 
@@ -124,10 +132,14 @@ impl Balancer {
     }
 }
 
-/// Whether OVN can remember each client's backend. With OVN 26.03, whose schema has this column, the userspace
+fn is_ovn_26_03(view: &dyn View) -> bool {
+    view.has_column("Logical_Switch_Port", "health_checks")
+}
+
+/// Whether OVN can remember each client's backend. With OVN 26.03, the userspace
 /// datapath drops every packet of the connection that it learns from.
 pub(super) fn learns_clients(view: &dyn View) -> bool {
-    view.config().userspace != Some(true) || !view.has_column("Logical_Switch_Port", "health_checks")
+    view.config().userspace != Some(true) || !is_ovn_26_03(view)
 }
 
 /// The `selection_fields` that give each client one backend.
@@ -142,8 +154,7 @@ pub(super) fn enabled(config: &Config, name: &str, spec: &SubnetSpec) -> bool {
     config.enable_lb && spec.enable_lb == Some(true) && *name != *config.node_switch
 }
 
-/// Attaches the permanent load balancers in the transaction that creates the switch: OVN 25.03.0
-/// can miss the hairpin flows of one that is attached later.
+/// Attaches the permanent load balancers in the transaction that creates the switch.
 pub(super) fn attach_permanent(view: &dyn View, name: &str, spec: &SubnetSpec, facts: &mut Facts) {
     let config = view.config();
     if enabled(config, name, spec) {
@@ -170,7 +181,7 @@ pub(super) fn switches(view: &dyn View, vpc: &str) -> Vec<RowKey> {
         .collect()
 }
 
-/// A load balancer beyond the standard ones.
+/// A load balancer that is created on demand.
 pub(super) fn extra(view: &dyn View, balancer: &Balancer, facts: &mut Facts) {
     balancer.add(view, facts);
     facts.members.extend(

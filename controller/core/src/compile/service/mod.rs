@@ -245,7 +245,7 @@ impl Service<'_> {
             {
                 self.pass_retransmits(&balancer, &targets, &backends);
             }
-            if !balancer.is_standard() {
+            if balancer.is_on_demand(self.view) {
                 rows::need(&mut self.facts, SharedUnit::LoadBalancer(balancer));
             }
         }
