@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::World;
 use crate::model::dependencies::{ReadKey, StoreKey};
+use crate::model::projected::Usage;
 
 /// The most ports that a terminating subnet names.
 const HOLDERS: usize = 5;
@@ -16,6 +17,18 @@ const USAGE_EVERY_MS: u64 = 1000;
 const USAGE_EACH_MS: u64 = 20;
 /// But not longer than this.
 const USAGE_LONGEST_MS: u64 = 10_000;
+/// The API server sends each status to every node. One subnet's ranges may take this many bytes per millisecond.
+const WATCH_BYTES_PER_MS: usize = 3000;
+const LONGEST_PERIOD_MS: u64 = 60_000;
+
+/// Whether a status of this size may be written again, given the times of the last round of updates and of this one.
+fn has_turn(usage: &Usage, nodes: usize, last_ms: u64, now_ms: u64) -> bool {
+    let ranges =
+        [&usage.v4_available_range, &usage.v4_using_range, &usage.v6_available_range, &usage.v6_using_range];
+    let bytes = nodes * ranges.into_iter().map(String::len).sum::<usize>();
+    let period = LONGEST_PERIOD_MS.min((bytes / WATCH_BYTES_PER_MS) as u64);
+    period <= USAGE_EVERY_MS || last_ms / period != now_ms / period
+}
 
 impl World {
     /// Updates subnet usage when it is due. Called with every input.
@@ -29,17 +42,19 @@ impl World {
         if self.usage_stale.is_empty() {
             return;
         }
-        let now = if self.usage_due(now_ms) <= now_ms {
-            self.usage_at_ms = Some(now_ms);
-            std::mem::take(&mut self.usage_stale)
-        } else {
-            // Do not delay what blocks a deletion, or who holds a new gateway address.
-            let stale = &mut self.usage_stale;
-            let at_once =
-                self.terminating_subnets.iter().chain(&self.pools.terminating_subnets).chain(&reconfigured);
-            at_once.filter(|subnet| stale.remove(*subnet)).cloned().collect()
-        };
+        // Do not delay what blocks a deletion, or who holds a new gateway address.
+        let at_once =
+            self.terminating_subnets.iter().chain(&self.pools.terminating_subnets).chain(&reconfigured);
+        let mut now =
+            BTreeSet::from_iter(at_once.filter(|subnet| self.usage_stale.contains(*subnet)).cloned());
+        if self.usage_due(now_ms) <= now_ms {
+            let last_ms = self.usage_at_ms.replace(now_ms).unwrap_or_default();
+            let is_due =
+                |subnet: &&Arc<str>| has_turn(&self.usage(subnet), self.nodes.len(), last_ms, now_ms);
+            now.extend(self.usage_stale.iter().filter(is_due).cloned());
+        }
         for subnet in now {
+            self.usage_stale.remove(&subnet);
             let mut usage = self.ipam.usage(&subnet);
             if self.subnet_views.get(&subnet).is_some_and(|view| view.deleting) {
                 let mut first: BTreeSet<Arc<str>> = self.ipam.holders(&subnet, HOLDERS).into_iter().collect();
@@ -68,5 +83,24 @@ impl World {
     pub(super) fn usage_due(&self, now_ms: u64) -> u64 {
         let many = USAGE_EACH_MS * self.usage_stale.len() as u64;
         self.usage_at_ms.map_or(now_ms, |at| at + many.clamp(USAGE_EVERY_MS, USAGE_LONGEST_MS))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case(150_000, 10, 600)]
+    #[case(1000, 1000, 600)]
+    #[case(150_000, 1000, 12)]
+    fn a_large_status_is_written_less_often_in_a_large_cluster(
+        #[case] bytes: usize,
+        #[case] nodes: usize,
+        #[case] writes: usize,
+    ) {
+        let usage = Usage { v4_using_range: "x".repeat(bytes), ..Usage::default() };
+        let turns = (0..600).filter(|second| has_turn(&usage, nodes, second * 1000, (second + 1) * 1000));
+        assert_eq!(turns.count(), writes);
     }
 }
