@@ -57,7 +57,7 @@ RUN set -eu; \
     apt-get install -y --no-install-recommends \
         openvswitch-switch ovn-central ovn-host ovn-ic ovn-ic-db frr frr-pythontools \
         openvswitch-ipsec strongswan-starter strongswan-charon openssl \
-        iptables ipset nftables iproute2 kmod procps \
+        iptables ipset nftables iproute2 kmod procps libjemalloc2 \
         curl iperf3 iputils-arping iputils-ping netcat-openbsd tcpdump; \
     rm -rf /var/lib/apt/lists/* /var/cache/apt/archives/*.deb /etc/openvswitch/* /var/lib/openvswitch/* /var/lib/ovn/*; \
     mkdir -p /kube-ovn /etc/ovn /run/ovn /run/openvswitch /run/kube-ovn
@@ -86,6 +86,7 @@ RUN set -eu; \
     ln -s weir /kube-ovn/kubectl-ko
 
 WORKDIR /kube-ovn
+ENV WEIR_NORTHD_ALLOCATOR=libjemalloc.so.2
 
 # Last, so that new programs rebuild nothing else.
 COPY --from=programs /out/ /kube-ovn/

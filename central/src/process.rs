@@ -8,6 +8,9 @@ use ovsdb::unixctl::Daemon;
 use tokio::process::{Child, Command};
 use tracing::warn;
 
+/// The image sets this variable to jemalloc, with which northd recomputes faster.
+const NORTHD_ALLOCATOR: &str = "WEIR_NORTHD_ALLOCATOR";
+
 /// How often the loops check their daemon.
 pub(crate) const TICK: Duration = Duration::from_millis(500);
 
@@ -38,7 +41,13 @@ impl Process {
         let longer = (self.pause * 2 + Duration::from_secs(1)).min(Duration::from_secs(7));
         self.pause = if again { longer } else { Duration::ZERO };
         self.started = Some(Instant::now());
-        let child = Command::new(program).args(arguments).stdin(Stdio::null()).kill_on_drop(true).spawn();
+        let mut command = Command::new(program);
+        if program == "ovn-northd"
+            && let Some(library) = std::env::var_os(NORTHD_ALLOCATOR)
+        {
+            command.env("LD_PRELOAD", library);
+        }
+        let child = command.args(arguments).stdin(Stdio::null()).kill_on_drop(true).spawn();
         self.child = Some(child.with_context(|| format!("failed to start {program}"))?);
         Ok(())
     }
