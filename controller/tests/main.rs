@@ -5,6 +5,7 @@
 mod adoption;
 mod blackhole;
 mod chassis;
+mod costs;
 mod diagnostics;
 mod external;
 mod fake;

@@ -99,6 +99,25 @@ impl Chassis {
         lines
     }
 
+    /// Adds a bridge for a physical network, with the port `wire`.
+    pub fn connect(&self, network: &str) {
+        let line = format!(
+            "--db=unix:{} add-br br-wire -- add-port br-wire wire -- set Open_vSwitch . external_ids:ovn-bridge-mappings={network}:br-wire",
+            self.database.socket().display()
+        );
+        self.root
+            .run("usr/bin/ovs-vsctl", self.database.directory(), &Vec::from_iter(line.split(' ')))
+            .unwrap();
+    }
+
+    /// Receives a packet, written as a datapath flow, on that port.
+    pub fn receive(&self, packet: &str) {
+        let directory = self.database.directory();
+        let socket = directory.join("vswitchd.ctl");
+        let arguments = ["-t", socket.to_str().unwrap(), "netdev-dummy/receive", "wire", packet];
+        self.root.run("usr/bin/ovs-appctl", directory, &arguments).unwrap();
+    }
+
     /// The tail of its logs, for failure messages.
     pub fn logs(&self) -> String {
         let read = |name: &str| {

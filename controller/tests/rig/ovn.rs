@@ -120,6 +120,12 @@ impl<'a> Ovn<'a> {
             .unwrap()
     }
 
+    /// The MAC of every `MAC_Binding` row.
+    pub fn learned_macs(&self) -> Vec<String> {
+        let replica = self.southbound.dump("OVN_Southbound").unwrap();
+        replica.rows("MAC_Binding").filter_map(|row| row.str("mac")).map(String::from).collect()
+    }
+
     /// The columns of every `IP_Multicast` row.
     pub fn multicast(&self) -> String {
         let database = format!("--db=unix:{}", self.southbound.socket().display());
