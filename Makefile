@@ -19,7 +19,7 @@ SUITE ?= network netpol services networking cyclonus1 cyclonus2 anp cnp
 KERNEL_FILES ?= kernel cleanup drift_ovs external_port limits limits_drift limits_node mtu ovn plug \
   plug_bypass plug_crash plug_kinds plug_prepared plug_repair process_traffic underlay underlay_gateway \
   underlay_lb underlay_obstacles underlay_pods underlay_process
-# Another OVN for the image, labs and tests: a Debian suite, SUITE=VERSION, or a folder; see docs/start/install.md.
+# Another OVN for the image, labs and tests: stable, a release, a Debian suite, or a folder; see docs/start/install.md.
 OVN := $(WEIR_OVN)
 export WEIR_OVN := $(OVN)
 # Settings of `make image`. Those left empty have their defaults in deploy/Dockerfile.
@@ -29,6 +29,10 @@ RELEASE_DIR ?= target/weir-$(VERSION)
 CONTAINER_TOOL ?= $(if $(shell command -v buildah),buildah,docker)
 IMAGE_ARGS := BASE_IMAGE RUST_IMAGE GO_IMAGE CARGO_PROFILE
 BUILD_IMAGE = BUILDAH_LAYERS=true DOCKER_BUILDKIT=1 $(CONTAINER_TOOL) build $(if $(PLATFORM),--platform $(PLATFORM))
+REPLACES_OVN := $(if $(filter stable,$(OVN)),,yes)
+# A Debian machine downloads OVN for its own platform, with its own mirror and settings. Otherwise the build does.
+HAS_DEBIAN_MIRROR = $(shell apt-get indextargets 'Origin: Debian' 'Label: Debian' 2>/dev/null | head -c 1)
+OVN_CONTEXT = $(if $(or $(findstring /,$(OVN)),$(if $(PLATFORM),,$(HAS_DEBIAN_MIRROR))),scripts/ovn.sh '$(OVN)',echo scripts)
 build_args = $(foreach name,$(1),$(if $($(name)),--build-arg $(name)=$($(name))))
 # What `make bench-controller` measures; see docs/reference/performance.md.
 BENCH_NAME ?= Weir
@@ -59,11 +63,11 @@ $(LAB): bootstrap
 
 # buildah 1.28 skips a stage that only an argument's default selects, so PROGRAMS is passed.
 image: ## Build the image with buildah or docker (IMAGE, PLATFORM, OVN); see docs/start/install.md
-	$(if $(OVN),@scripts/ovn.sh '$(OVN)' >/dev/null)
-	$(BUILD_IMAGE) --file deploy/Dockerfile --tag $(IMAGE)$(if $(OVN),-stable) --build-arg PROGRAMS=compiled \
+	@$(OVN_CONTEXT) >/dev/null
+	$(BUILD_IMAGE) --file deploy/Dockerfile --tag $(IMAGE)$(if $(REPLACES_OVN),-stable) --build-arg PROGRAMS=compiled \
 	  --build-arg UPDATED=$$(date -u +%F) $(call build_args,$(IMAGE_ARGS)) $(IMAGE_FLAGS) .
-	$(if $(OVN),$(BUILD_IMAGE) --file deploy/ovn.Dockerfile --tag $(IMAGE) --build-arg WEIR_IMAGE=$(IMAGE)-stable \
-	  $(call build_args,BASE_IMAGE) $(IMAGE_FLAGS) "$$(scripts/ovn.sh '$(OVN)')")
+	$(if $(REPLACES_OVN),$(BUILD_IMAGE) --file deploy/ovn.Dockerfile --tag $(IMAGE) --build-arg WEIR_IMAGE=$(IMAGE)-stable \
+	  --build-arg UPDATED=$$(date -u +%F) $(call build_args,BASE_IMAGE OVN) $(IMAGE_FLAGS) "$$($(OVN_CONTEXT))")
 
 release: image ## Write the image, the chart, the static CLI, SBOMs and checksums to RELEASE_DIR
 	@scripts/release.sh $(VERSION) $(RELEASE_DIR) $(IMAGE) $(or $(CARGO_PROFILE),dist) $(CONTAINER_TOOL)
@@ -147,11 +151,13 @@ $(LIFECYCLE): test-%: $(LAB) tools
 test-datapath test-ipvs test-ipsec test-evpn: test-%: $(LAB) tools
 	@$(NEXTEST) --profile lab --test lifecycle --no-capture kernel::$*::
 
-test-ovn: NEXT_OVN := $(or $(OVN),sid)
+# These roll back to releases whose OVN is that of Debian's stable suite.
+test-upgrade test-migrate: export WEIR_OVN := $(or $(OVN),stable)
+
 test-ovn: $(LAB) tools
-	@$(MAKE) --no-print-directory unit OVN='$(NEXT_OVN)' TEST_FLAGS='northd:: kernel::restart::'
-	@WEIR_OVN= WEIR_NEXT_OVN='$(NEXT_OVN)' $(NEXTEST) --profile lab --test lifecycle --no-capture ovn::
-	@$(MAKE) --no-print-directory e2e OVN='$(NEXT_OVN)'
+	@$(MAKE) --no-print-directory unit OVN=stable TEST_FLAGS='northd:: costs:: kernel::restart::'
+	@WEIR_OVN=stable WEIR_NEXT_OVN='$(OVN)' $(NEXTEST) --profile lab --test lifecycle --no-capture ovn::
+	@$(MAKE) --no-print-directory e2e OVN=stable
 
 # Not nextest, which would boot a guest for each test.
 test-kernel: $(LAB)
@@ -178,8 +184,7 @@ bench-controller: bench-programs ## A controller beside a null writer, on a real
 bench-tenants: bench-programs ## Up to 5,000 tenants, and then one more, on a real API server and OVN
 	@$(RIG) scripts/figures.sh tenants target/release/controller-bench tenants -- $(BENCH_COMMAND)
 
-bench-last-hop: export WEIR_OVN := $(or $(OVN),sid)
-bench-last-hop: bench-programs ## From a new policy or endpoint to packets, at 10,000 pods and Services (OVN=sid)
+bench-last-hop: bench-programs ## From a new policy or endpoint to packets, at 10,000 pods and Services
 	@$(RIG) scripts/figures.sh last-hop target/release/controller-bench last-hop -- $(BENCH_COMMAND) --service-shards=64
 
 bench-nodes: bench-programs ## 1,000 nodes, with and without southbound relays

@@ -1,14 +1,17 @@
-# Replaces the OVN in Weir's image, and keeps its Open vSwitch. `make image OVN=...` builds it, with a folder as the
-# context that has either Debian's packages or the source archives of OVN and of the OVS that it is compiled with.
+# Replaces the OVN in Weir's image, and keeps its Open vSwitch. `make image` builds it. The context has Debian's packages,
+# or the source archives of OVN and of the OVS that it is compiled with, or scripts/ovn.sh, which downloads the packages.
 
 ARG WEIR_IMAGE
 ARG BASE_IMAGE=docker.io/library/debian:trixie-slim
 
 # Sources become a package too, so that scanners find OVN's version.
 FROM ${BASE_IMAGE} AS packages
+ARG OVN=
+ARG UPDATED=
 COPY . /in/
 RUN set -eu; \
     mkdir /out; \
+    if [ -f /in/ovn.sh ]; then folder=$(bash /in/ovn.sh "$OVN"); cp "$folder"/*.deb /in; fi; \
     if cp /in/*.deb /out 2>/dev/null; then exit; fi; \
     apt-get update --error-on=any; \
     DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends autoconf automake gcc libc6-dev \

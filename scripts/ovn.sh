@@ -1,12 +1,16 @@
 #!/usr/bin/env bash
-# Prints the folder with the files of another OVN, for deploy/ovn.Dockerfile.
-# usage: ovn.sh SUITE | SUITE=VERSION | FOLDER
+# Prints the folder with the files of an OVN, for deploy/ovn.Dockerfile. It prints nothing for the base image's own.
+# usage: ovn.sh "" | RELEASE | stable | SUITE | SUITE=VERSION | FOLDER
+#
+# The empty setting is the default release. If Debian no longer offers a release, the exit status is 3.
 #
 # The packages of a Debian suite are downloaded with the machine's apt, its keys and its settings. They are kept for
 # a day, or for good if the version is given, since a suite drops a version when it gets a newer one.
 set -euo pipefail
-setting=$1
+default_release=26.03
+setting=${1:-$default_release}
 fail() { echo "OVN=$setting: $*" >&2; exit 1; }
+[ "$setting" != stable ] || exit 0
 
 if [[ $setting == */* ]]; then
   cd "$setting" || fail "no such folder"
@@ -21,24 +25,43 @@ if [[ $setting == */* ]]; then
   exit
 fi
 
-[[ $setting =~ ^([a-z][a-z-]*)(=[0-9][0-9A-Za-z.+~:-]*)?$ ]] ||
-  fail "expected a Debian suite such as sid or sid=26.03.1-1, or a folder such as ./ovn"
-suite=${BASH_REMATCH[1]} version=${BASH_REMATCH[2]}
+release='' version=''
+if [[ $setting =~ ^[0-9]{2}\.[0-9]{2}$ ]]; then
+  release=$setting suites=(trixie-backports sid forky)
+elif [[ $setting =~ ^([a-z][a-z-]*)(=[0-9][0-9A-Za-z.+~:-]*)?$ ]]; then
+  suites=("${BASH_REMATCH[1]}") version=${BASH_REMATCH[2]}
+else
+  fail "expected a release such as 26.03, stable, a Debian suite such as sid or sid=26.03.1-1, or a folder such as ./ovn"
+fi
 folder=${WEIR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/weir}/ovn/${setting//[=:]/_}
 
-download() {
+debian_mirror() {
   # shellcheck disable=SC2016 # apt expands it.
-  mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Origin: Debian' 'Label: Debian' | sed -n 1p)
+  apt-get indextargets --format '$(REPO_URI)' 'Origin: Debian' 'Label: Debian' | sed -n 1p
+}
+
+download() {
+  [[ -n $(debian_mirror) || $EUID != 0 ]] || apt-get update -qq
+  mirror=$(debian_mirror)
   [ -n "$mirror" ] || fail "apt knows no Debian mirror; run apt-get update, or give a folder with the packages"
   work=$(mktemp -d)
   trap 'rm -rf "$work"' EXIT
   mkdir -p "$work/lists/partial" "$work/packages" "${folder%/*}"
   # Run as root, apt downloads as this user.
   [ $EUID != 0 ] || chown -R _apt "$work"
-  echo "deb [target=Packages] $mirror $suite main" >"$work/sources.list"
-  apt=(apt-get -qq -o Dir::Etc::SourceList="$work/sources.list" -o Dir::Etc::SourceParts=-
+  for suite in "${suites[@]}"; do echo "deb [target=Packages] $mirror $suite main"; done >"$work/sources.list"
+  options=(-o Dir::Etc::SourceList="$work/sources.list" -o Dir::Etc::SourceParts=-
     -o Dir::State::Lists="$work/lists" -o Dir::Cache="$work")
-  "${apt[@]}" update --error-on=any || fail "failed to read the suite $suite from $mirror"
+  apt=(apt-get -qq "${options[@]}")
+  "${apt[@]}" update --error-on=any || fail "failed to read ${suites[*]} from $mirror"
+  if [ -n "$release" ]; then
+    # The newest version is listed first.
+    version=$(apt-cache "${options[@]}" madison ovn-common | awk -v start="$release." 'index($3, start) == 1 && !n++ {print "=" $3}')
+    if [ -z "$version" ]; then
+      echo "Debian no longer offers OVN $release; give OVN= another release, stable, or a folder" >&2
+      exit 3
+    fi
+  fi
   (cd "$work/packages" && "${apt[@]}" download ovn-{common,central,host,ic,ic-db}"$version") || fail "failed to download OVN"
   cp -r "$work/packages" "$folder.$$"
   rm -rf "$folder"

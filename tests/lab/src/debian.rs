@@ -41,7 +41,7 @@ pub fn base_tarball(cache: &Cache) -> Result<PathBuf> {
 /// ROOT/usr/lib/x86_64-linux-gnu ROOT/usr/sbin/PROGRAM ...`; tests find the
 /// root by the environment variable `WEIR_OVS_ROOT`.
 ///
-/// If `WEIR_OVN` selects other packages of OVN, it has those.
+/// OVN's packages are those that `WEIR_OVN` selects.
 pub fn ovs_root(cache: &Cache) -> Result<PathBuf> {
     let stable =
         root_with(cache, "ovs-root", "OVS and OVN", &["openvswitch-switch", "ovn-central", "ovn-host"])?;

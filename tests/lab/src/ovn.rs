@@ -1,6 +1,7 @@
-//! Another OVN than that of Debian's stable suite, in the image and in the tools root.
+//! The OVN that replaces that of Debian's stable suite, in the image and in the tools root.
 
 use std::path::PathBuf;
+use std::process::Command;
 
 use anyhow::Result;
 
@@ -8,6 +9,9 @@ use crate::buildah::{BUILD_FLAGS, Buildah};
 use crate::cache::{Cache, Key};
 use crate::run::{capture, check, command};
 use crate::workspace_folder;
+
+/// The exit status of `scripts/ovn.sh` if Debian does not offer a release.
+const NOT_OFFERED: i32 = 3;
 
 /// A folder with OVN's Debian packages or source archives.
 #[derive(Debug)]
@@ -20,20 +24,30 @@ fn dockerfile() -> PathBuf {
     workspace_folder().join("deploy/ovn.Dockerfile")
 }
 
+fn script(setting: &str) -> Command {
+    let mut script = command(&workspace_folder().join("scripts/ovn.sh").to_string_lossy(), [setting]);
+    script.current_dir(workspace_folder());
+    script
+}
+
 impl Ovn {
     /// Gets the files for a value of `make image OVN=`.
     pub fn fetch(setting: &str) -> Result<Self> {
-        let script = workspace_folder().join("scripts/ovn.sh");
-        let mut fetch = command(&script.to_string_lossy(), [setting]);
-        let folder = PathBuf::from(capture(fetch.current_dir(workspace_folder()))?.trim());
+        let folder = PathBuf::from(capture(&mut script(setting))?.trim());
         let key = Key::default().folder("ovn", &folder)?.file("Dockerfile", &dockerfile())?.finish();
         Ok(Self { folder, key })
     }
 
-    /// The one that `WEIR_OVN` names.
+    /// The one that `WEIR_OVN` names, or else the default release. `None` stands for the stable suite's.
     pub(crate) fn selected() -> Result<Option<Self>> {
-        let setting = std::env::var("WEIR_OVN").ok().filter(|setting| !setting.is_empty());
-        setting.map(|setting| Self::fetch(&setting)).transpose()
+        let setting = std::env::var("WEIR_OVN").unwrap_or_default();
+        if setting.is_empty() && script("").output()?.status.code() == Some(NOT_OFFERED) {
+            eprintln!(
+                "warning: Debian no longer offers Weir's default OVN; using the older one of its stable suite"
+            );
+            return Ok(None);
+        }
+        (setting != "stable").then(|| Self::fetch(&setting)).transpose()
     }
 
     /// Identifies its files in cache keys.
