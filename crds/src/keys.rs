@@ -150,6 +150,8 @@ keys! {
     CHASSIS = "chassis";
     /// Node: its comma-separated tunnel addresses, written by the daemon.
     TUNNEL_IPS = "tunnel_ips";
+    /// Node: the [addresses that no subnet may capture](crate::protected), written by the daemon.
+    PROTECTED_IPS = "protected_ips";
     /// Node: the state of its encrypted tunnels as JSON, written by the daemon.
     IPSEC = "ipsec";
     /// Secret `ovn-ipsec-ca`: asks for a new CA.

@@ -16,6 +16,7 @@ pub mod kinds;
 pub mod names;
 pub mod net;
 pub mod ovn_release;
+pub mod protected;
 pub mod schema;
 pub mod selector;
 pub mod spec;

@@ -122,6 +122,12 @@ fn core_config(flags: &Values, namespace: &str) -> Result<Config, SettingError> 
         ("--node-switch-cidr", &join),
         ("--service-cluster-ip-range", &service),
     ];
+    for (name, cidr) in [("--default-cidr", &default), ("--node-switch-cidr", &join)] {
+        let nets = crds::net::parse_dual_cidrs(&cidr.to_string()).unwrap_or_default();
+        if let Some(why) = nets.iter().find_map(crds::protected::unusable) {
+            return Err(invalid(name, why, "choose another range"));
+        }
+    }
     for (index, (name, cidr)) in named.iter().enumerate() {
         for (other_name, other) in named.iter().skip(index + 1) {
             if cidr.overlaps(other) {

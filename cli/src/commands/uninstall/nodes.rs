@@ -17,7 +17,7 @@ use crate::util::output::say;
 const APP: &str = "weir-cleanup";
 
 /// The Node annotations that Weir writes. Those that users write stay.
-const ANNOTATIONS: [&str; 13] = [
+const ANNOTATIONS: [&str; 14] = [
     keys::ALLOCATED,
     keys::CHASSIS,
     keys::CIDR,
@@ -31,6 +31,7 @@ const ANNOTATIONS: [&str; 13] = [
     keys::MAC_ADDRESS,
     keys::PORT_NAME,
     keys::TUNNEL_IPS,
+    keys::PROTECTED_IPS,
 ];
 
 pub(super) fn is_daemon(container: &Container) -> bool {

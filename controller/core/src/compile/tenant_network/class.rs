@@ -99,6 +99,9 @@ pub(super) fn check_cidrs(view: &dyn View, class: &TenantNetworkClass, nets: Dua
                 format!("cidr {net} is not within {ranges}, which TenantNetworkClass {name} allows"),
             );
         }
+        if let Some(why) = crds::protected::unusable(net) {
+            return invalid(format!("cidr {why}; choose another"));
+        }
         if net.prefix_len() > net.max_prefix_len() - HOST_BITS {
             return invalid(format!(
                 "cidr {net} is too small; use at least a /{}",

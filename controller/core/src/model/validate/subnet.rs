@@ -58,6 +58,7 @@ fn simple(name: &str, spec: &SubnetSpec) -> impl Iterator<Item = String> {
     ]
     .into_iter()
     .flatten()
+.chain(nets.iter().find_map(crds::protected::unusable).map(|why| format!("cidrBlock {why}; choose another CIDR")))
 }
 
 fn lists(spec: &SubnetSpec) -> Vec<String> {

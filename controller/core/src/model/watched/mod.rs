@@ -77,6 +77,7 @@ impl Meta {
             keys::LOAD_BALANCER_SUBNETS,
             keys::MAC_ADDRESS,
             keys::PORT_NAME,
+            keys::PROTECTED_IPS,
             keys::ROUTED,
             keys::TUNNEL_IPS,
         ];
