@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use crds::keys;
+use crds::protected::{Protected, Role};
 
 use super::watched::Node;
 
@@ -13,6 +14,14 @@ fn entries<'a>(node: &'a Node, key: &str) -> impl Iterator<Item = &'a str> + use
 /// A node's InternalIPs and tunnel addresses.
 pub(crate) fn internal(node: &Node) -> impl Iterator<Item = IpAddr> {
     node.internal_ips.iter().map(|text| &**text).chain(entries(node, keys::TUNNEL_IPS)).flat_map(str::parse)
+}
+
+/// The addresses that a node must keep reaching.
+pub(crate) fn protected(node: &Node) -> impl Iterator<Item = Protected> {
+    let tunnels =
+        entries(node, keys::TUNNEL_IPS).flat_map(str::parse).map(|ip| Protected::new(Role::Tunnel, ip));
+    let own = node.internal_ips.iter().flat_map(|text| text.parse()).map(|ip| Protected::new(Role::Own, ip));
+    entries(node, keys::PROTECTED_IPS).flat_map(Protected::parse_list).chain(tunnels).chain(own)
 }
 
 /// The addresses for which a node's probes got no answer.
@@ -26,8 +35,9 @@ pub(crate) fn found_taken(node: &Node) -> impl Iterator<Item = (IpAddr, &str)> {
     pairs.filter_map(|(ip, mac)| Some((ip.parse().ok()?, mac)))
 }
 
-/// All addresses that a node has or has found taken.
+/// All addresses that a node has, needs or has found taken. Its DNS server may be a Service.
 pub(crate) fn all(node: &Node) -> impl Iterator<Item = IpAddr> {
     let external = node.external_ips.iter().filter_map(|text| text.parse().ok());
-    internal(node).chain(external).chain(found_taken(node).map(|(ip, _)| ip))
+    let needed = protected(node).filter(|it| it.role != Role::Resolver).map(|it| it.ip);
+    needed.chain(external).chain(found_taken(node).map(|(ip, _)| ip))
 }

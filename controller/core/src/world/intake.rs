@@ -55,6 +55,9 @@ impl World {
     fn update_stores(&mut self, old: Option<&Object>, new: Option<&Object>) {
         let restricted = self.stores().any_restricted();
         self.stores.update(old, new);
+        if super::captures::depends_on(old, new) {
+            self.acceptance.nodes_changed();
+        }
         if self.stores().any_restricted() != restricted {
             self.domains.stale.extend(self.vpcs.keys().cloned());
         }

@@ -8,6 +8,7 @@ mod attachments;
 mod availability;
 mod bfd_failover;
 mod bindings;
+mod captures;
 mod eips;
 pub(crate) mod ends;
 mod events;

@@ -133,6 +133,7 @@ impl World {
             config: &self.config,
             subnets: &self.subnets,
             vpc: &|name| self.vpc(name),
+            stores: self.stores(),
             nodes: &self.nodes_by_ip,
             node_names: &self.node_names,
             before: remember.then_some(&*self.subnet_views),

@@ -20,13 +20,14 @@ use crate::model::projected::{SubnetView, VpcView};
 use crate::model::validate::subnet::INVALID;
 use crate::model::validate::{self, Problem, accepted};
 use crate::model::watched::Subnet;
-use crate::stores::Relation;
+use crate::stores::{Relation, StoreReader};
 
 type ByName<T> = BTreeMap<Arc<str>, T>;
 
 /// The inputs of subnet validation.
 pub(super) struct Context<'a> {
     pub config: &'a Config,
+    pub stores: StoreReader<'a>,
     pub subnets: &'a ByName<Arc<Subnet>>,
     /// Of a Vpc by name.
     pub vpc: &'a dyn Fn(&str) -> Option<Arc<VpcView>>,

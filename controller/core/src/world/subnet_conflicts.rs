@@ -128,6 +128,12 @@ pub(super) fn collision(
             }
         }
     }
+    if !served
+        && *spec.vpc == *config.cluster_router
+        && let Some(text) = super::captures::objection(around.stores, spec)
+    {
+        return Some(text);
+    }
     let others = segments(spec).filter_map(|place| taken.nets.get(&place)).flatten();
     let (_, other) = others.into_iter().find(|(other, _)| other.overlaps(&nets))?;
     Some(format!("cidrBlock {} overlaps that of subnet {other}; choose another CIDR", spec.cidr_block))

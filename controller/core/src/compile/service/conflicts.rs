@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::net::{DualIps, Family};
+use crds::protected::Role;
 
 use super::Service;
 use super::pools::Pool;
@@ -31,6 +32,11 @@ impl Service<'_> {
             .find(|node| !self.has_published(ip) || host_addresses::internal(node).any(|own| own == ip))?;
         Some(match host_addresses::found_taken(node).find(|(taken, _)| *taken == ip) {
             Some((_, mac)) => format!("{ip} is in use by the host with MAC {mac}"),
+            None if host_addresses::protected(node)
+                .any(|it| it.ip == ip && !matches!(it.role, Role::Own | Role::Tunnel)) =>
+            {
+                format!("{ip} is the address of the API server, an OVN database or a gateway")
+            }
             None => format!("{ip} is in use by a node"),
         })
     }

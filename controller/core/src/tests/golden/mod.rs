@@ -8,6 +8,7 @@ mod adoption;
 mod attachments;
 mod audit;
 mod availability;
+mod captures;
 mod collisions;
 mod database;
 mod defects;
