@@ -51,6 +51,7 @@ pub struct Gateway {
     routes_only: bool,
     /// The pods whose traffic leaves through a gateway pod or the router's NAT.
     pub(crate) rerouted: BTreeSet<ipnet::IpNet>,
+    pub(crate) exclusions: super::Exclusions,
 }
 
 const BOTH: [Family; 2] = [Family::V4, Family::V6];
@@ -82,6 +83,7 @@ impl Gateway {
             tables: BTreeSet::new(),
             routes_only: false,
             rerouted: BTreeSet::new(),
+            exclusions: Default::default(),
         }
     }
 
@@ -99,7 +101,8 @@ impl Gateway {
     }
 
     fn wanted(&self, inputs: &Inputs, observed: &Observed) -> HostState {
-        let wanted = HostState::with_rerouted(inputs, &self.rerouted);
+        let mut wanted = HostState::with_rerouted(inputs, &self.rerouted);
+        wanted.routes = self.exclusions.apply(wanted.routes, &observed.routes);
         // Rules cannot be written without their ipsets.
         if self.routes_only || observed.sets_unread { wanted.without_firewall() } else { wanted }
     }

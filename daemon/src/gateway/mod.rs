@@ -11,6 +11,7 @@
 mod counters;
 mod default_vpc;
 mod driver;
+mod exclusions;
 mod inputs;
 mod matches;
 mod objects;
@@ -28,6 +29,7 @@ pub use counters::Counters;
 pub use default_vpc::DefaultVpcTracker;
 pub(crate) use default_vpc::is_here;
 pub use driver::{Gateway, Report};
+pub(crate) use exclusions::Exclusions;
 pub(crate) use inputs::designated;
 pub(crate) use inputs::prefixes;
 pub use inputs::{Clamp, Config, Inputs, JoinInput, NatPolicy, SubnetInput, UnderlayInput};

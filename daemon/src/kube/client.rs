@@ -34,13 +34,29 @@ const TIMEOUTS: Timeouts = Timeouts {
 pub async fn client(kubeconfig: &str, metrics: Arc<Metrics>) -> anyhow::Result<Client> {
     // Fails only if a provider is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let config = if kubeconfig.is_empty() {
-        Config::infer().await?
-    } else {
-        let file = kube::config::Kubeconfig::read_from(kubeconfig)?;
-        Config::from_custom_kubeconfig(file, &kube::config::KubeConfigOptions::default()).await?
-    };
+    let config = load_config(kubeconfig).await?;
     Ok(runtime::kube::connect(&config, TIMEOUTS, |inner| Paced::new(Metered { inner, metrics }))?)
+}
+
+pub(crate) async fn load_config(kubeconfig: &str) -> anyhow::Result<Config> {
+    if kubeconfig.is_empty() {
+        return Ok(Config::infer().await?);
+    }
+    let file = kube::config::Kubeconfig::read_from(kubeconfig)?;
+    Ok(Config::from_custom_kubeconfig(file, &kube::config::KubeConfigOptions::default()).await?)
+}
+
+/// Whether a new connection reaches an API server. It sends no credentials, so a refusal counts, but a proxy's error
+/// does not.
+pub(crate) async fn is_reachable(server: &str) -> bool {
+    let ask = async {
+        let mut config = Config::new(server.parse()?);
+        config.accept_invalid_certs = true;
+        config.root_cert = Some(Vec::new());
+        let client = runtime::kube::connect(&config, TIMEOUTS, |http| http)?;
+        anyhow::Ok(client.send(hyper::Request::get("/livez/ping").body(Body::empty())?).await?.status())
+    };
+    ask.await.is_ok_and(|status| !(502..=504).contains(&status.as_u16()))
 }
 
 /// Records the latency of requests up to the response headers.

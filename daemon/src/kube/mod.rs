@@ -27,6 +27,7 @@ mod views;
 mod watched;
 
 pub use client::client;
+pub(crate) use client::{is_reachable, load_config};
 pub use cluster::{Cluster, WatchScope, spawn_watches};
 pub use events::{EventSink, EventType, ObjectRef, Recorder};
 pub use lookup::{FoundPod, PodLookup};

@@ -21,8 +21,10 @@ use crate::host::netlink::{self, ALL_LINKS, Change, MAIN_TABLE, Route, waiting};
 use crate::host::nft::KeptTable;
 use crate::host::sys::SysctlOutcome;
 use crate::kube::{Cluster, EventType, IpView, NodeView, ObjectRef, PodView, Snapshot, SubnetView};
+use crate::node::api_path::ApiPath;
+use crate::node::api_path::routes::RouteGuard;
 use crate::node::init::{Join, NodeStatus};
-use crate::node::tunnel_guard;
+use crate::node::{pause, tunnel_guard};
 use crate::ovs::OVN0;
 use crate::pod::plug::Plugger;
 
@@ -74,10 +76,11 @@ struct Watched {
     /// Pods or IP objects are not listed yet.
     awaits_pods: bool,
     rerouted: Rerouted,
+    routes: RouteGuard,
 }
 
 impl Watched {
-    fn of(cluster: &Cluster, rerouted: Rerouted) -> Self {
+    fn of(cluster: &Cluster, rerouted: Rerouted, path: &ApiPath) -> Self {
         let any = crate::kube::Subscriptions::default()
             .and(cluster.nodes.subscribe())
             .and(cluster.subnets.subscribe())
@@ -89,6 +92,7 @@ impl Watched {
             pods: cluster.pods.subscribe(),
             ips: cluster.ips.subscribe(),
             awaits_pods: true,
+            routes: RouteGuard::new(path),
             rerouted,
         }
     }
@@ -104,6 +108,7 @@ impl Watched {
         tokio::select! {
             watched = self.any.changed() => watched,
             Ok(()) = self.rerouted.changed() => true,
+            () = self.routes.changed() => true,
             changed = self.pods.changed(), if by_pod => changed.is_ok(),
             changed = self.ips.changed(), if by_pod => changed.is_ok(),
         }
@@ -113,11 +118,12 @@ impl Watched {
 impl HostLoop {
     /// Runs until cancelled.
     pub async fn run(self, cancel: CancellationToken) {
-        self.run_with(watch::channel(Some(BTreeSet::new())).1, cancel).await;
+        self.run_with(watch::channel(Some(BTreeSet::new())).1, ApiPath::default(), cancel).await;
     }
 
-    /// Like [`Self::run`], but also brings back the replies of rerouted pods.
-    pub(crate) async fn run_with(mut self, rerouted: Rerouted, cancel: CancellationToken) {
+    /// Like [`Self::run`], but also brings back the replies of rerouted pods, and keeps the path to the API open.
+    pub(crate) async fn run_with(mut self, rerouted: Rerouted, path: ApiPath, cancel: CancellationToken) {
+        let objects = Watched::of(&self.plugger.cluster, rerouted, &path);
         let mut gateway = loop {
             match Gateway::new(Tools::system(), Some(self.plugger.host.netlink.clone())).await {
                 Ok(gateway) => break gateway,
@@ -132,25 +138,32 @@ impl HostLoop {
         };
         if self.flags.non_primary_cni_mode {
             self.leave_firewall(&mut gateway, &cancel).await;
-            return self.keep(gateway, rerouted, cancel).await;
+            return self.keep(gateway, objects, cancel).await;
         }
         if let Err(error) = tunnel_guard::remove().await {
             tracing::warn!(error = %error, "failed to remove the rules of the secondary CNI mode");
         }
         let host = self.plugger.host.clone();
         let poll = drift::look(host, gateway.backend(), self.reports.clone(), cancel.clone());
-        supervise::beside(poll, self.keep(gateway, rerouted, cancel)).await;
+        supervise::beside(poll, self.keep(gateway, objects, cancel)).await;
     }
 
-    async fn keep(&mut self, mut gateway: Gateway, rerouted: Rerouted, cancel: CancellationToken) {
+    async fn keep(&mut self, mut gateway: Gateway, mut objects: Watched, cancel: CancellationToken) {
         let cluster = self.plugger.cluster.clone();
-        let mut objects = Watched::of(&cluster, rerouted);
         let mut last: Option<Inputs> = None;
         let mut failing = false;
         let mut guard = KeptTable::default();
         let mut verified = Instant::now();
         let mut reported = BTreeSet::new();
         loop {
+            if cancel.run_until_cancelled(pause::wait()).await.is_none() {
+                return;
+            }
+            let exclusions = objects.routes.exclusions();
+            if exclusions != gateway.exclusions {
+                gateway.exclusions = exclusions;
+                last = None;
+            }
             objects.mark_unchanged();
             // Without them, the policy rules of all local pods would look stale.
             objects.awaits_pods = !(cluster.pods.synced() && cluster.ips.synced());
@@ -173,9 +186,18 @@ impl HostLoop {
             if let Some(inputs) = inputs
                 && (failing || due || last.as_ref() != Some(&inputs))
             {
-                last = self.pass(&mut gateway, &mut guard, inputs, &mut reported).await;
+                last = self.pass(&mut gateway, &mut guard, &mut objects.routes, inputs, &mut reported).await;
                 failing = last.is_none();
                 verified = Instant::now();
+            }
+            let host = &self.plugger.host.netlink;
+            let freed = if ready { Ok(()) } else { objects.routes.free_path(host).await };
+            if let Err(error) = freed.and(objects.routes.judge(host).await) {
+                tracing::warn!(%error, "failed to keep the path to the API server open; retrying");
+                failing = true;
+            }
+            if objects.routes.exclusions() != gateway.exclusions {
+                continue;
             }
             let pause = if failing { RETRY } else { RESYNC.saturating_sub(verified.elapsed()).max(RETRY) };
             if !self.wait(&mut objects, pause, verified, &mut last, &cancel).await {
@@ -352,6 +374,7 @@ impl HostLoop {
         &mut self,
         gateway: &mut Gateway,
         guard: &mut KeptTable,
+        routes: &mut RouteGuard,
         mut inputs: Inputs,
         reported: &mut BTreeSet<String>,
     ) -> Option<Inputs> {
@@ -370,7 +393,9 @@ impl HostLoop {
         {
             inputs = now;
         }
+        routes.begin(&gateway.exclusions, &inputs, &observed.routes).await;
         let mut report = gateway.apply(&observed, &inputs).await;
+        report.problems.extend(routes.problems(&gateway.exclusions, &inputs));
         if let Err(error) = self.guard_tunnels(guard, &inputs).await {
             report.problems.push(format!("failed to close the tunnel port to pods: {error}"));
             report.retry = true;

@@ -1,5 +1,6 @@
 //! The reconcile loops that configure the node itself.
 
+pub(crate) mod api_path;
 pub(crate) mod bgp;
 pub(crate) mod certificate;
 pub mod context;
@@ -11,6 +12,7 @@ pub mod init;
 pub(crate) mod ipsec;
 pub(crate) mod layer2;
 pub mod mtu;
+mod pause;
 pub mod reconcile;
 pub(crate) mod rerouted;
 pub(crate) mod tunnel_guard;

@@ -62,6 +62,7 @@ impl Scheduler {
 
     /// Runs a pass that covers all pending events. Returns whether it succeeded, or `None` if it was cancelled.
     pub async fn pass(&mut self, pass: impl Future<Output = bool>) -> Option<bool> {
+        self.cancel.run_until_cancelled(super::pause::wait()).await?;
         self.objects.mark_unchanged();
         waiting(&mut self.changes).for_each(drop);
         self.cancel.run_until_cancelled(pass).await

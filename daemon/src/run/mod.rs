@@ -36,6 +36,7 @@ use crate::host::hostnet::HostNet;
 use crate::host::install;
 use crate::host::netlink::Change;
 use crate::kube::{Cluster, EventSink, PodLookup, WatchScope, client, spawn_watches};
+use crate::node::api_path::ApiPath;
 use crate::node::certificate;
 use crate::node::context::NodeContext;
 use crate::node::daemons;
@@ -260,7 +261,10 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
     if options.node_certificates {
         tasks.keep("certificate renewal", certificate::run(parts.clone(), kube.clone()));
     }
-    let underlay = Underlay::new(parts.clone(), flags.clone(), Managers::default());
+    let server = crate::kube::load_config(&flags.kubeconfig).await?.cluster_url.to_string();
+    let api_path = ApiPath::new(server, flags.diagnostics_socket.parent().map(Into::into));
+    tasks.keep("protected address loop", api_path.clone().follow(parts.clone()));
+    let underlay = Underlay::new(parts.clone(), flags.clone(), Managers::default()).guarding(&api_path);
     tasks.keep("provider network loop", underlay.run(changes.subscribe(), cancel.clone()));
     let underlay_lb = UnderlayLb::new(parts.clone(), ovs_sockets.clone());
     tasks.keep("underlay Service flow loop", underlay_lb.run(changes.subscribe(), cancel.clone()));
@@ -335,7 +339,7 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
         counters,
         home: DefaultVpcTracker::new(std::time::Instant::now()),
     };
-    tasks.keep("host network loop", host_loop.run_with(rerouted, cancel.clone()));
+    tasks.keep("host network loop", host_loop.run_with(rerouted, api_path, cancel.clone()));
     let ports = portloop::keep_ports(plugger.clone(), flags.clone(), changes.subscribe(), cancel.clone());
     tasks.keep("port settings loop", ports);
     tasks.keep("probe proxy", probes::run(plugger.clone(), flags.clone(), cancel.clone()));

@@ -87,6 +87,7 @@ impl HostFirewall {
         let mut state = State::default();
         let mut check = Instant::now();
         loop {
+            super::pause::wait().await;
             firewalls.mark_unchanged();
             others.mark_unchanged();
             let wanted = self.wanted(all);

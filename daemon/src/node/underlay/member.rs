@@ -13,7 +13,7 @@ use super::not_yet;
 const LINK_NAME: usize = 15;
 
 /// The desired state of a provider network on a member node.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct DesiredNetwork {
     /// ProviderNetwork.
     pub network: String,

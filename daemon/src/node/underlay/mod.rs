@@ -27,6 +27,7 @@ mod resume;
 mod run;
 mod settings;
 mod teardown;
+mod trial;
 mod tunnel;
 mod uppers;
 pub mod vlans;

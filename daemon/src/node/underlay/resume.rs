@@ -13,13 +13,14 @@ use crate::ovs::View;
 
 impl Underlay {
     /// Sets up every journalled network and returns whether all succeeded.
-    pub(super) async fn resume(&self, view: &View) -> bool {
+    pub(super) async fn resume(&mut self, view: &View) -> bool {
         let mut failed = Vec::new();
         for network in Journal::networks(view) {
             if let Err(reason) = self.resume_one(view, &network).await {
                 failed.push(format!("{network}: {reason}"));
             }
         }
+        failed.extend(self.judge_moves().await.err().map(|reason| reason.to_string()));
         let ok = failed.is_empty();
         for reason in self.lines.news("resume", failed) {
             tracing::warn!(reason, "failed to resume a provider network from its journal");
@@ -27,7 +28,7 @@ impl Underlay {
         ok
     }
 
-    async fn resume_one(&self, view: &View, network: &str) -> Result<(), StepError> {
+    pub(super) async fn resume_one(&self, view: &View, network: &str) -> Result<(), StepError> {
         let Some(journal) = Journal::read(view, network)? else { return Ok(()) };
         let mut desired = DesiredNetwork {
             vlan_interfaces: journal.vlans.values().map(|sub| sub.name.clone()).collect(),

@@ -13,10 +13,13 @@ use super::managers::Managers;
 use super::mappings::{self, BRIDGES};
 use super::member::{DesiredNetwork, Membership, membership};
 use super::network::is_provider_bridge;
+use super::trial::{self, Move};
 use crate::base::flags::Flags;
 use crate::base::log_dedup::LogDedup;
 use crate::host::netlink::{Change, Link};
 use crate::kube::Subscriptions;
+use crate::node::api_path::ApiPath;
+use crate::node::api_path::trials::Trials;
 use crate::node::context::NodeContext;
 use crate::node::reconcile::{Pace, Scheduler};
 use crate::ovs::{BR_INT, View};
@@ -41,6 +44,7 @@ pub struct Underlay {
     pub(super) gateway_reported: Option<String>,
     /// Deduplicates other log lines.
     pub(super) lines: LogDedup,
+    pub(super) trials: Trials<String, Move>,
 }
 
 /// The links whose changes trigger a pass.
@@ -116,7 +120,13 @@ impl Underlay {
             reported: BTreeMap::new(),
             gateway_reported: None,
             lines: LogDedup::default(),
+            trials: Trials::open(&ApiPath::default(), "nics"),
         }
+    }
+
+    /// Undoes a move that cuts this path.
+    pub(crate) fn guarding(self, path: &ApiPath) -> Self {
+        Self { trials: Trials::open(path, "nics"), ..self }
     }
 
     /// Runs until cancelled.
@@ -197,8 +207,9 @@ impl Underlay {
                 }
             }
         }
+        self.trials.end(|key| members.iter().all(|desired| trial::key(desired) != *key));
         for desired in members {
-            let state = match self.ensure(&desired).await {
+            let state = match self.try_out(&desired).await {
                 Ok(ready) => State::Ready(ready),
                 Err(reason) => State::Failed(reason),
             };

@@ -1,0 +1,94 @@
+//! Keeps the node's path to the API server open.
+//!
+//! Addresses that the node is known to need are published for the controller, and left out of routes. Other changes are
+//! made as [trials](trials), and undone if they cut the node off.
+
+mod addresses;
+mod kubelet;
+pub(super) mod routes;
+pub(super) mod trials;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crds::keys::PROTECTED_IPS;
+use crds::protected::Protected;
+use tokio::sync::watch;
+
+use self::addresses::Names;
+use self::kubelet::Kubelet;
+use super::context::NodeContext;
+use super::pause;
+use crate::kube::annotate_node;
+
+const REFRESH: Duration = Duration::from_secs(5);
+/// The most entries of the annotation.
+const MAX_PUBLISHED: usize = 64;
+
+#[derive(Clone, Default, PartialEq)]
+struct Known {
+    /// The URLs by which the daemon and then the kubelet reach the API server.
+    servers: Vec<String>,
+    addresses: BTreeSet<Protected>,
+}
+
+/// What the node's loops know about the path. The default knows no server, and so undoes nothing.
+#[derive(Clone, Default)]
+pub(crate) struct ApiPath {
+    known: watch::Sender<Known>,
+    /// Where trials are journalled. A reboot empties it.
+    folder: Option<PathBuf>,
+}
+
+impl ApiPath {
+    pub(crate) fn new(server: String, folder: Option<PathBuf>) -> Self {
+        Self { known: watch::Sender::new(Known { servers: vec![server], ..Known::default() }), folder }
+    }
+
+    /// Follows the addresses, and publishes them on the Node.
+    pub(crate) async fn follow(self, context: NodeContext) {
+        let own = self.known.borrow().servers.clone();
+        let mut names = Names::default();
+        let mut kubelet = Kubelet::default();
+        let mut was_paused = false;
+        loop {
+            let mut servers = own.clone();
+            servers.extend(kubelet.server().await);
+            servers.dedup();
+            match addresses::gather(&context, &servers, &mut names).await {
+                Ok(addresses) => {
+                    let new = Known { servers, addresses };
+                    self.known.send_if_modified(|known| std::mem::replace(known, new.clone()) != new);
+                    publish(&context, &new.addresses).await;
+                }
+                Err(error) => tracing::warn!(%error, "failed to read the node's addresses and routes"),
+            }
+            let is_paused = pause::is_paused();
+            if is_paused && !was_paused {
+                context.warn(
+                    "RepairsPaused",
+                    format!("the host's network is left as it is until {} is deleted", pause::FILE),
+                );
+            }
+            was_paused = is_paused;
+            let mut nodes = context.cluster.nodes.subscribe();
+            tokio::select! {
+                () = tokio::time::sleep(REFRESH) => {}
+                _ = nodes.changed(), if !context.cluster.nodes.synced() => {}
+            }
+        }
+    }
+}
+
+async fn publish(context: &NodeContext, addresses: &BTreeSet<Protected>) {
+    let text = Vec::from_iter(addresses.iter().take(MAX_PUBLISHED).map(Protected::to_string)).join(",");
+    if let Some(client) = &context.client
+        && let Some(node) = context.cluster.nodes.object(&context.node.as_str().into())
+        && node.annotation(PROTECTED_IPS).unwrap_or_default() != text
+        && let Ok(Err(error)) =
+            tokio::time::timeout(REFRESH, annotate_node(client, &node.name, PROTECTED_IPS, &text)).await
+    {
+        tracing::warn!(%error, "failed to publish the node's protected addresses; retrying");
+    }
+}
