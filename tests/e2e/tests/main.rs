@@ -29,6 +29,7 @@ mod isolation;
 mod kube_proxy;
 mod limits;
 mod load_balancers;
+mod lockout;
 mod machines;
 mod monitoring;
 mod mtu;
