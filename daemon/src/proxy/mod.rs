@@ -211,7 +211,7 @@ impl Proxy<'_> {
 
     fn report_reserved(&self, service: ObjectRef, address: &Address) {
         let message = format!(
-            "{} is not served, because that port of a node is reserved for OVN or Kubernetes. Use another port, \
+            "{} is not served, because that port is reserved for OVN or Kubernetes. Use another port, \
              external IP or load balancer address",
             SocketAddr::new(address.ip, address.port)
         );

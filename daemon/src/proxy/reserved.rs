@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
+use crds::keys::PROTECTED_IPS;
+use crds::protected::Protected;
+
 use super::frontend::{Address, Kind, Node, Peers};
 use crate::base::flags::Flags;
 use crate::gateway::KUBELET_PORT;
@@ -20,6 +23,8 @@ pub(super) struct Reserved {
     udp: Vec<(u16, u16)>,
     /// The endpoints of the Service `kubernetes`, whatever their port.
     api_servers: BTreeSet<SocketAddr>,
+    /// Where the nodes reach the API server and the OVN databases, which may be a load balancer.
+    needed: BTreeSet<SocketAddr>,
 }
 
 impl Reserved {
@@ -47,7 +52,10 @@ impl Reserved {
                     .extend(slice.endpoints.iter().map(|endpoint| SocketAddr::new(endpoint.ip, port.number)));
             }
         }
+        let protected =
+            peers.values().filter_map(|peer| peer.annotation(PROTECTED_IPS)).flat_map(Protected::parse_list);
         Self {
+            needed: protected.filter_map(|it| Some(SocketAddr::new(it.ip, it.port?))).collect(),
             nodes: nodes.into_iter().collect(),
             tcp: [flags.refused_tcp_ports.0.as_slice(), &KUBERNETES].concat(),
             udp: flags.refused_udp(),
@@ -57,6 +65,12 @@ impl Reserved {
 
     /// Whether an address of this kind must not be served.
     pub(super) fn forbids(&self, Address { ip, protocol, port }: Address, kind: Kind) -> bool {
+        if kind == Kind::ExternalIp
+            && protocol == Protocol::Tcp
+            && self.needed.contains(&SocketAddr::new(ip, port))
+        {
+            return true;
+        }
         let within =
             |ranges: &[(u16, u16)]| ranges.iter().any(|&(first, last)| (first..=last).contains(&port));
         matches!(kind, Kind::LoadBalancer | Kind::ExternalIp)
