@@ -45,7 +45,8 @@ impl Reporter {
             else {
                 continue;
             };
-            let asked = holders.into_iter().map(async |(name, netns)| Some((name, ask(&netns).await?)));
+            let asked =
+                holders.into_iter().map(|(name, netns)| async move { Some((name, ask(&netns).await?)) });
             let mut sessions: Sessions = join_all(asked).await.into_iter().flatten().collect();
             self.metrics.bgp.set(&sessions);
             sessions.values_mut().flatten().for_each(|it| (it.learned, it.announced) = (0, 0));
