@@ -69,26 +69,26 @@ spec:
                             minimum: 1
                             type: integer
                           port:
-                            description: The port, or the first of a range.
+                            description: The port, or the first of a range. Only TCP, UDP and SCTP have one.
                             format: int32
                             maximum: 65535
                             minimum: 1
                             type: integer
                           protocol:
                             default: TCP
-                            description: TCP, UDP or SCTP.
+                            description: TCP, UDP, SCTP, AH, ESP, GRE, IPIP, OSPF, PIM, VRRP, or the number of an IP protocol in quotes.
                             maxLength: 24
                             type: string
                             x-kubernetes-validations:
-                            - message: 'must be one of: TCP, UDP, SCTP'
-                              rule: self.matches(r'^\s*((?i)TCP|UDP|SCTP)[\s,]*$')
-                        required:
-                        - port
+                            - message: 'must be one of: TCP, UDP, SCTP, AH, ESP, GRE, IPIP, OSPF, PIM, VRRP, or the number of an IP protocol in quotes'
+                              rule: self.matches(r'^\s*((?i)TCP|UDP|SCTP|AH|ESP|GRE|IPIP|OSPF|PIM|VRRP|[1-9][0-9]?|1[0-9][0-9]|2[0-4][0-9]|25[0-5])[\s,]*$')
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                         x-kubernetes-validations:
+                        - message: port is required for TCP, UDP and SCTP, and not allowed for other protocols
+                          rule: has(self.port) == self.protocol.matches('(?i)^[[:space:],]*(tcp|udp|sctp|6|17|132)?[[:space:],]*$')
                         - message: endPort must not be below port
-                          rule: '!has(self.endPort) || self.endPort >= self.port'
+                          rule: '!has(self.endPort) || has(self.port) && self.endPort >= self.port'
                         - message: has an unknown field; the known fields are endPort, port, protocol
                           rule: 'size(dyn(self)) == (has(self.endPort) ? 1 : 0) + (has(self.port) ? 1 : 0) + (has(self.protocol) ? 1 : 0)'
                       maxItems: 64
