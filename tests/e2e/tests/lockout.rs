@@ -169,14 +169,14 @@ impl<'a> Proxied<'a> {
     }
 
     /// Waits until a change has cut the node off, and then until the node reports that it has undone it.
-    fn recovers(&self, link: &str, kill: bool, report: &str) -> Result<()> {
+    fn recovers(&self, link: &str, kill: bool, (object, report): (&str, &str)) -> Result<()> {
         self.expect_route(BALANCER, link)?;
         let cut = Instant::now();
         if kill {
             self.sh(&format!("kill -KILL {}", self.daemon()?))?;
         }
         self.expect_route(BALANCER, "eth2")?;
-        expect_warning(self.cluster, "default", "n2", report)?;
+        expect_warning(self.cluster, "default", object, report)?;
         say(format!(
             "cut off through {link}, daemon killed: {kill}; reported as undone after {:.1?}",
             cut.elapsed()
@@ -201,13 +201,16 @@ fn nodes_recover_from_changes_that_cut_a_hidden_path(cluster: &Cluster) -> Resul
     ensure!(annotations.contains(&format!(":{API_PORT}")), "the kubelet's server is missing: {annotations}");
     for (cidr, kill) in [("203.0.113.0/25", false), ("203.0.113.0/26", true)] {
         let _subnet = Manifest::apply(cluster, &subnet(cidr))?;
-        proxied.recovers("ovn0", kill, &format!("the route to {cidr} cut this node off"))?;
+        proxied.recovers("ovn0", kill, ("n2", &format!("the route to {cidr} cut this node off")))?;
     }
     {
+        // The kubelet would delay a second restart of the same container.
+        cluster.kubectl(&["-n", SYSTEM, "delete", "pods", "-l", "app=kube-ovn-cni"])?;
+        cluster.wait_system("kube-ovn-cni", 2)?;
         let mut made = Made::new(cluster);
         let spec = json!({ "defaultInterface": "eth2", "excludeNodes": ["n1"] });
         made.object("ProviderNetwork", "provider-networks", "cut", spec)?;
-        proxied.recovers("br-cut", true, "moving interface eth2 into a bridge cut this node off")?;
+        proxied.recovers("br-cut", true, ("cut", "moving interface eth2 into a bridge cut this node off"))?;
     }
 
     // The name moves to the balancer, and also into a subnet that is in force.

@@ -101,7 +101,10 @@ fn in_a_mesh(zone: &Zone<'_>, client: &Host) -> Result<()> {
         forward(UdpSocket::bind("127.0.0.1:15053")?, upstream, zone.dns, |_| {});
         let ip = look_up(zone.dns, &name_of(zone.spare(3), "example.com"))?;
         ensure!(connect(ip).is_err(), "an unlisted name is allowed");
-        fetch(zone, &name_of(ip, ALLOWED)).map(drop)
+        fetch(zone, &name_of(zone.spare(4), ALLOWED)).context("a new address")?;
+        look_up(zone.dns, &name_of(ip, ALLOWED))?;
+        // The datapath has cached a drop for this one, so it may need a retransmission.
+        client.ask((ip, PORT)).map(drop).context("an address that was denied")
     })
 }
 
