@@ -7,6 +7,7 @@ use e2e::cluster::Cluster;
 use e2e::load_balancer::expect_warning;
 use e2e::manifest::Manifest;
 use e2e::servers::eventually;
+use e2e::settings::Values;
 use e2e::sockets::{Conversation, Host};
 use e2e::zone::{Resolver, Zone, look_up, name_of};
 use e2e::{apply, cluster_test};
@@ -141,5 +142,23 @@ fn only_what_the_node_confirms_is_allowed(cluster: &Cluster) -> Result<()> {
         ensure!(unanswered == 0, "{unanswered} lookups failed");
         drop(policy);
         eventually("the name to work again", || client.run(|| fetch(zone, &name))).map(drop)
+    })
+}
+
+#[apply(cluster_test)]
+fn the_first_lookup_of_a_new_pod_counts_for_the_minimum_ttl(cluster: &Cluster) -> Result<()> {
+    let _values = Values::set(cluster, &["agent.domainMinTTL=7200"])?;
+    with_example(cluster, |zone, _| {
+        let name = name_of(zone.spare(1), ALLOWED);
+        let kubectl = |line: &str| {
+            cluster.kubectl(&Vec::from_iter(["-n", NAMESPACE].into_iter().chain(line.split(' '))))
+        };
+        kubectl(&format!(
+            "run once --image=busybox:1.37 --restart=Never --command -- nc -w 3 {name} {PORT}"
+        ))?;
+        kubectl("wait pod/once --for=jsonpath={.status.phase}=Succeeded --timeout=45s")?;
+        let ttls = kubectl("get dnsnameresolvers -o jsonpath={..ttlSeconds}")?;
+        ensure!(ttls.trim().split(' ').all(|ttl| ttl == "7260"), "{ttls}");
+        Ok(())
     })
 }
