@@ -40,6 +40,10 @@ async fn beside_another_plugin_there_are_routes_and_no_rules() {
     until(&machine, "the route is back", async || routes().contains(route)).await;
     assert!(!rules().contains("OVN-"), "a pass makes none");
     assert!(run(&machine.namespace, "nft list tables").contains("weir-tunnels"));
+    sh(&machine.namespace, "nft insert rule inet weir-tunnels forward udp dport 1 accept");
+    sh(&machine.namespace, "ip route del 10.16.0.0/16 dev ovn0");
+    let guard = || run(&machine.namespace, "nft list table inet weir-tunnels");
+    until(&machine, "the next pass restores the guard", async || !guard().contains("dport 1 ")).await;
     let node = machine.api.get("nodes", "", "n1").unwrap();
     assert_eq!(node["status"]["conditions"][0]["reason"], "OtherPluginIsUp", "{node}");
 }
