@@ -48,6 +48,10 @@ async fn cluster() -> Rig {
     assert!(session.synced().await);
     // Omit the rows that Weir removes on takeover (see docs/reference/compatibility.md).
     session.transact(kube_ovn::rows(false)).await.unwrap();
+    // Weir sets this on a router that has only an external network. `costs.rs` checks its effect with packets.
+    let option = json!(["options", "insert", ["map", [["always_learn_from_arp_request", "false"]]]]);
+    let mutation = json!({ "op": "mutate", "table": "Logical_Router", "where": [["name", "==", "out"]], "mutations": [option] });
+    rig.database.call("transact", &json!(["OVN_Northbound", mutation])).unwrap();
     rig
 }
 
@@ -87,11 +91,15 @@ async fn real_takeover_leaves_the_flows_of_every_node_unchanged() {
                 || (flow.contains("priority=1,") && flow.contains("nw_src=10.16.0.10,"))
         };
         // An ECMP gateway's flow, its group and the flows of two members become one flow for each class of sources.
-        let hashed = |flow: &&String| {
-            (flow.contains("priority=29000,") && flow.contains("nw_src=10.30.0.0/16 "))
-                || flow.contains("bucket_id:1,weight:100,actions=set_field:0x2000000000000/0xffff000000000000->xreg4,resubmit(,26)")
-                || flow.starts_with("table=26, priority=100,reg8=")
-        };
+        let is_policy =
+            |flow: &&String| flow.contains("priority=29000,") && flow.contains("nw_src=10.30.0.0/16 ");
+        let table = before.iter().find(is_policy).and_then(|flow| flow.split(['=', ',']).nth(1)).unwrap();
+        let next = table.parse::<u8>().unwrap() + 1;
+        let bucket = format!(
+            "bucket_id:1,weight:100,actions=set_field:0x2000000000000/0xffff000000000000->xreg4,resubmit(,{next})"
+        );
+        let member = format!("table={next}, priority=100,reg8=");
+        let hashed = |flow: &&String| is_policy(flow) || flow.contains(&bucket) || flow.starts_with(&member);
         let pinned = |flow: &&String| flow.contains("priority=29000,") && flow.contains("/255.255.0.63 ");
         assert_eq!((before.iter().filter(hashed).count(), after.iter().filter(pinned).count()), (4, 64));
         let before =

@@ -41,7 +41,9 @@ fn names_ports(new: &Row, old: &Row) -> bool {
     let Some(group) = old.map_get("external_ids", "parent").filter(|name| name.starts_with("node.")) else {
         return false;
     };
-    let [before, after] = [old, new].map(|row| row.str("match").unwrap_or_default().replace(['{', '}'], ""));
+    let [before, after] = [old, new].map(|row| {
+        row.str("match").unwrap_or_default().replace("/32}", "").replace("/128}", "").replace('{', "")
+    });
     ["direction", "action", "priority"].iter().all(|column| new.get(column) == old.get(column))
         && after.contains(&format!("port == @{group} "))
         && before.split(" && ").filter(|term| !term.contains('$')).all(|term| after.contains(term))

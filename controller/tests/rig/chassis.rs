@@ -102,7 +102,8 @@ impl Chassis {
     /// Adds a bridge for a physical network, with the port `wire`.
     pub fn connect(&self, network: &str) {
         let line = format!(
-            "--db=unix:{} add-br br-wire -- add-port br-wire wire -- set Open_vSwitch . external_ids:ovn-bridge-mappings={network}:br-wire",
+            "--db=unix:{} add-br br-wire -- set Bridge br-wire datapath_type=dummy -- add-port br-wire wire \
+             -- set Open_vSwitch . external_ids:ovn-bridge-mappings={network}:br-wire",
             self.database.socket().display()
         );
         self.root

@@ -341,6 +341,7 @@ fn kube_ovn_state_is_adopted_unchanged() {
     let listed = [
         "Load_Balancer.options:ct_flush",
         "Load_Balancer.options:reject",
+        "Logical_Router.options:always_learn_from_arp_request",
         "Logical_Switch_Port.external_ids:provider",
         "Logical_Switch_Port.external_ids:vip",
         "Logical_Switch_Port.options:weir-gateways",

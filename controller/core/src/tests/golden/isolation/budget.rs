@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use super::*;
 
 const ISOLATED: &str = "2 drop outport && ip";
+const FROM_NODE: &str = "2 allow-related outport && ip4.src == 192.0.2.11";
 
 fn budgets(flow_budget: u64, namespace_flow_budget: u64) -> Isolation {
     Isolation { flow_budget, namespace_flow_budget, ..Isolation::default() }
@@ -44,7 +45,10 @@ fn the_default_budget_holds_ten_thousand_exceptions_but_not_thirty_thousand() {
     let mut bench = with_pod(Isolation::default());
     bench.verify_every = 1000;
     add(&mut bench, &policy("p"), ingress(&[block_list(30_000)]));
-    assert!(has_acl(&bench, "a.web", ISOLATED) && !has_acl(&bench, "a.web", "allow-related outport"));
+    assert!(has_acl(&bench, "a.web", ISOLATED));
+    assert!(
+        acls_of(&bench, "a.web").iter().all(|acl| acl == FROM_NODE || !acl.contains("allow-related outport"))
+    );
     assert!(bench.warned(&policy("p"), &["--flow-budget=60000", "ingress[0]"]));
 
     let except =
@@ -99,7 +103,7 @@ fn over_the_budget_rules_in_force_stay_and_others_allow_nothing() {
     );
     start(&mut bench, "b", json!({}));
     let mut allowed = acls_of(&bench, "b.web");
-    allowed.retain(|acl| acl.contains("allow-related outport && ip4"));
+    allowed.retain(|acl| acl != FROM_NODE && acl.contains("allow-related outport && ip4"));
     assert_eq!(allowed, ["2 allow-related outport && ip4.src == {10.16.0.2 10.16.0.3} && tcp.dst == 80"]);
     assert!(
         bench.warned(&policy("p"), &["ingress[1]", "ingress[2]"]) && !warnings(&bench).contains("ingress[0]")
