@@ -5,6 +5,9 @@ use std::process::Stdio;
 use ovsdb::testing::real::{Root, Server};
 use serde_json::{Value, json};
 
+const TRACE: &str = "usr/bin/ovn-trace";
+const STABLE_TRACE: &str = "usr/bin/ovn-trace.stable";
+
 /// A southbound database with a datapath named `switch`, once the test has made one.
 pub(crate) struct Southbound(Server);
 
@@ -52,7 +55,16 @@ impl Southbound {
 
     /// One message for each flow that does not parse. It starts with the match or the actions.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        let mut trace = self.0.root().command("usr/bin/ovn-trace", self.0.directory()).unwrap();
+        self.warnings_of(TRACE)
+    }
+
+    /// The same from the ovn-trace of Debian's stable suite, because that of 26.03 reports only invalid actions.
+    pub(crate) fn match_warnings(&self) -> Vec<String> {
+        self.warnings_of(if self.0.root().file(STABLE_TRACE).is_ok() { STABLE_TRACE } else { TRACE })
+    }
+
+    fn warnings_of(&self, program: &str) -> Vec<String> {
+        let mut trace = self.0.root().command(program, self.0.directory()).unwrap();
         let output = trace.args(["--db", &self.address(), "switch", "inport == \"port\""]).output().unwrap();
         let log = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "ovn-trace: {}: {:?}", output.status, log.lines().last());

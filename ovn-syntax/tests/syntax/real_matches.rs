@@ -39,7 +39,7 @@ fn complaints(texts: &[String], valid: &[Match]) -> BTreeMap<usize, String> {
         let number = warning.strip_prefix("/*").and_then(|rest| rest.split_once("*/")?.0.parse().ok());
         (number.unwrap_or_else(|| panic!("{warning}")), warning)
     };
-    southbound.warnings().into_iter().map(numbered).collect()
+    southbound.match_warnings().into_iter().map(numbered).collect()
 }
 
 /// Asserts that both accept the same texts, and that OVN accepts each rendering in
@@ -121,6 +121,6 @@ fn real_northd_leaves_exactly_the_nesting_that_is_allowed() {
             row("Logical_Switch_Port", "port", json!({ "name": "port" })),
             row("Logical_Switch", "switch", switch),
         ]);
-        assert_eq!(southbound.warnings().is_empty(), parses, "{depth}");
+        assert_eq!(southbound.match_warnings().is_empty(), parses, "{depth}");
     }
 }

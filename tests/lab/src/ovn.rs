@@ -12,6 +12,8 @@ use crate::workspace_folder;
 
 /// The exit status of `scripts/ovn.sh` if Debian does not offer a release.
 const NOT_OFFERED: i32 = 3;
+/// The tests of the match parser need an ovn-trace that reports invalid matches, which that of 26.03 does not.
+const STABLE_TRACE: &str = "usr/bin/ovn-trace.stable";
 
 /// A folder with OVN's Debian packages or source archives.
 #[derive(Debug)]
@@ -70,9 +72,14 @@ impl Ovn {
         if packages.is_empty() {
             return Ok(stable);
         }
-        let key = Key::default().text("stable", &stable.to_string_lossy()).text("ovn", &self.key).finish();
+        let key = Key::default()
+            .text("stable", &stable.to_string_lossy())
+            .text("ovn", &self.key)
+            .text("trace", STABLE_TRACE)
+            .finish();
         cache.get("ovn-root", &key, |draft| {
             check(command("cp", ["--archive"]).arg(&stable).arg(draft))?;
+            std::fs::copy(draft.join("usr/bin/ovn-trace"), draft.join(STABLE_TRACE))?;
             packages
                 .iter()
                 .try_for_each(|file| check(command("dpkg-deb", ["--extract"]).arg(file).arg(draft)))
