@@ -359,6 +359,7 @@ fn vxlan_is_accepted_from_trusted_endpoints_without_a_route() {
         network.apply_routing(&json!({"tunnelled": true, "evpn": {"vni": 7, "trustedEndpoints": endpoints}}));
     };
     trust(&[]);
+    eventually("the bridge is up", || network.gateway.sh("ip -brief link show up").contains("br-vpn"));
     let link = network.gateway.sh("ip -brief link show br-vpn");
     let mac = link.split_whitespace().nth(2).unwrap();
     network.outside.sh(&format!(
@@ -378,5 +379,5 @@ fn vxlan_is_accepted_from_trusted_endpoints_without_a_route() {
     trust(&["192.0.2.9/32"]);
     eventually("one address is trusted", || ENDPOINTS.map(arrives_from) == [false, true, false]);
     trust(&[]);
-    assert_eq!(ENDPOINTS.map(arrives_from), [false; 3]);
+    eventually("no address is trusted", || ENDPOINTS.map(arrives_from) == [false; 3]);
 }
