@@ -57,7 +57,7 @@ async fn everyday_changes_stay_incremental() {
             patch(format!("{SLICES}/web"), json!({ "endpoints": [{ "addresses": ["10.16.0.3"] }] }))
         }),
         ("a new Service", &|| add_service(&rig, "other", "10.96.0.6", "first", "10.16.0.2")),
-        ("a deleted pod", &|| _ = rig.api.delete(&format!("{PODS}/second"))),
+        ("a deleted pod", &|| rig.api.delete(&format!("{PODS}/second"))),
     ];
     recomputes().await;
     for (what, change) in changes {

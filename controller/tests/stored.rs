@@ -49,6 +49,13 @@ fn names_ports(new: &Row, old: &Row) -> bool {
         && before.split(" && ").filter(|term| !term.contains('$')).all(|term| after.contains(term))
 }
 
+/// Whether a row is the `Sample` of such an exemption. It goes with its ACL, and the successor gets a new one.
+fn samples_a_node(sample: &Row, before: &Replica) -> bool {
+    let mut acls =
+        before.rows("ACL").filter(|acl| acl.get("sample_new") == Some(&ovsdb::Value::uuids([sample.uuid])));
+    acls.any(|acl| acl.map_get("external_ids", "parent").is_some_and(|group| group.starts_with("node.")))
+}
+
 /// Starts on a stored state and checks that no address changes. Returns the rows that were deleted
 /// without a successor.
 async fn open(state: &str, flags: &[&str]) -> (Rig, Controller, Vec<Arc<Row>>) {
@@ -105,6 +112,7 @@ async fn open_with(
             }
             Some(_) => {}
             None if rows(&after).any(|new| narrows(new, old) || names_ports(new, old))
+                || samples_a_node(old, &before)
                 || is_divided(old, &after)
                 || is_merged(old, &after) => {}
             None => deleted.push(old.clone()),

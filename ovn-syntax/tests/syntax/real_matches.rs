@@ -121,6 +121,8 @@ fn real_northd_leaves_exactly_the_nesting_that_is_allowed() {
             row("Logical_Switch_Port", "port", json!({ "name": "port" })),
             row("Logical_Switch", "switch", switch),
         ]);
-        assert_eq!(southbound.match_warnings().is_empty(), parses, "{depth}");
+        // The other flows of a newer northd have fields that this ovn-trace does not know.
+        let refused = southbound.match_warnings().iter().any(|warning| warning.contains(&nested(depth)));
+        assert_eq!(!refused, parses, "{depth}");
     }
 }
