@@ -6,6 +6,7 @@
 pub(crate) mod conntrack;
 mod goal;
 pub mod mirror;
+pub(crate) mod ofctl;
 pub mod openflow;
 pub mod plan;
 pub mod qos;

@@ -14,8 +14,7 @@ use anyhow::{Result, ensure};
 use tokio::time::Instant;
 
 use super::ipfix::Sample;
-use crate::host::firewall::Tools;
-use crate::ovs::BR_INT;
+use crate::ovs::ofctl::ofctl;
 
 /// How long a flood goes without samples.
 pub(super) const EXEMPTION: Duration = Duration::from_secs(60);
@@ -127,13 +126,6 @@ fn sampling_tables(dump: &str) -> Vec<(u8, String)> {
         (samples && others.iter().all(|actions| *actions == next)).then_some((table, next))
     };
     tables.into_iter().filter_map(only_samples).collect()
-}
-
-async fn ofctl(folder: &Path, command: &str, argument: &str, input: Option<&str>) -> Result<String> {
-    let bridge = format!("unix:{}/{BR_INT}.mgmt", folder.display());
-    let words =
-        ["--timeout=5", "--protocols=OpenFlow15", "--no-names", "--no-stats", command, &bridge, argument];
-    Ok(Tools::system().run("ovs-ofctl", &words, input).await?)
 }
 
 #[cfg(test)]

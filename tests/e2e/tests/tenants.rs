@@ -43,6 +43,7 @@ fn two_tenants_with_one_cidr(cluster: &Cluster) -> Result<()> {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/tenants").to_owned();
     let example = Example { cluster, folder };
     let checked = example.apply().and_then(|()| {
+        example.every_node_answers_arp()?;
         [true, false].into_iter().try_for_each(|v4| example.traffic(v4))?;
         example.helpers_keep_tenants_apart()?;
         example.tools()?;
@@ -127,6 +128,19 @@ impl Example<'_> {
             let seen = seen_as(self.cluster, &pod.source(), v4)?;
             ensure!(hosts.iter().any(|host| external(v4, *host) == seen), "it is seen as {seen}");
             Ok(())
+        })
+    }
+
+    /// The egress gateway has a replica on each node, and only one of the nodes is the gateway of `red`.
+    fn every_node_answers_arp(&self) -> Result<()> {
+        let host = e2e::sockets::Host::lab(self.cluster, "vlan100")?;
+        [120, 121].map(|number| external(true, number)).iter().try_for_each(|ip| {
+            let script = format!(
+                "ip neighbor flush {ip}; ping -c 1 -W 1 {ip}; ip neighbor show {ip} | grep REACHABLE"
+            );
+            eventually(&format!("{ip} to answer ARP"), || {
+                host.run(|| lab::run::check(&mut lab::run::command("sh", ["-c", &script])))
+            })
         })
     }
 

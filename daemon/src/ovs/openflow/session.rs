@@ -112,6 +112,20 @@ impl Session {
         Ok(!self.dump(ALL_TABLES, (0, 0), &fields.0).await?.is_empty())
     }
 
+    /// Whether a table has a flow that needs these bits of `reg0` to be set, with this cookie if one is given.
+    pub(crate) async fn has_flow_for_bits(
+        &mut self,
+        table: u8,
+        bits: u32,
+        cookie: Option<u64>,
+    ) -> Result<bool, Error> {
+        const NXM_NX_REG0_MASKED: u32 = 0x0001_0108;
+        let mut fields = Writer::default();
+        fields.u32(NXM_NX_REG0_MASKED).u32(bits).u32(bits);
+        let cookie = cookie.map_or((0, 0), |cookie| (cookie, u64::MAX));
+        Ok(!self.dump(table, cookie, &fields.0).await?.is_empty())
+    }
+
     /// The tunnel key of a port's logical switch, which OVN's first table writes to the metadata.
     pub(crate) async fn datapath_of(&mut self, port: u32) -> Result<Option<u32>, Error> {
         let (mut fields, mut action) = (Writer::default(), Writer::default());
