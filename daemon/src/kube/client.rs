@@ -56,7 +56,9 @@ pub(crate) async fn is_reachable(server: &str) -> bool {
         let client = runtime::kube::connect(&config, TIMEOUTS, |http| http)?;
         anyhow::Ok(client.send(hyper::Request::get("/livez/ping").body(Body::empty())?).await?.status())
     };
-    ask.await.is_ok_and(|status| !(502..=504).contains(&status.as_u16()))
+    // The library would warn about the unverified certificate each time.
+    let quietly = tracing::instrument::WithSubscriber::with_subscriber(ask, tracing::Dispatch::none());
+    quietly.await.is_ok_and(|status| !(502..=504).contains(&status.as_u16()))
 }
 
 /// Records the latency of requests up to the response headers.
