@@ -18,6 +18,11 @@ impl Hints {
         });
         lists.iter().any(|list| !list.is_empty()).then(|| Box::new(Self(lists)))
     }
+
+    /// Whether they name nodes, and not only zones.
+    pub fn names_nodes(&self) -> bool {
+        !self.0[0].is_empty()
+    }
 }
 
 /// Keeps the ready endpoints that are meant for a node, or else for its zone, or else all. As in kube-proxy, a kind of
