@@ -239,6 +239,8 @@ keys! {
     LOAD_BALANCER_POOL = "load_balancer_pool";
     /// Service: the addresses that it asks for, one per family.
     LOAD_BALANCER_IPS = "load_balancer_ips";
+    /// Service: Services with the same value may share an address.
+    LOAD_BALANCER_SHARING_KEY = "load_balancer_sharing_key";
     /// Service: the Vip that holds its addresses, written by the controller.
     LOAD_BALANCER_VIP = "load_balancer_vip";
     /// Service: the provider whose Subnets give it an address, with `--enable-lb-svc`.

@@ -93,6 +93,8 @@ fields! {
         pub auto_assign: Option<bool>,
         /// The interface for layer2 on nodes that have no address in the subnet.
         pub interface: Option<String>,
+        /// Lets Services of different namespaces share an address, unless one is restricted; false by default.
+        pub share_across_namespaces: Option<bool>,
         /// The only namespaces whose Services may use the pool. An empty list admits none.
         pub namespaces: Option<Vec<String>>,
     }

@@ -1,5 +1,6 @@
 //! Deletes the cluster-scoped objects whose namespaced owner is gone, which Kubernetes does not do.
 
+use super::service::sharing;
 use super::{report, rows};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate};
@@ -15,6 +16,10 @@ pub(super) fn collect(view: &dyn View, object: &Object, facts: &mut Facts) {
         None => report::readable(view, &[owner.kind]).is_err(),
     };
     if !needed {
-        rows::kube(facts, &object.reference(), &object.meta().uid, Gate::Now, Fields::Absent);
+        let fields = match object {
+            Object::Vip(vip) => sharing::release(view, vip),
+            _ => Fields::Absent,
+        };
+        rows::kube(facts, &object.reference(), &object.meta().uid, Gate::Now, fields);
     }
 }

@@ -28,7 +28,7 @@ pub(crate) enum Link {
     Qos(Arc<str>),
     /// The VPC whose egress it steers, whose DNS it serves, or whose router serves it; empty for the default VPC.
     Vpc(Arc<str>),
-    /// The EIP of a pod, an external address of a Service, or one of a node's [`host_addresses`].
+    /// The EIP of a pod, an external address of a Service or of its Vip, or one of a node's [`host_addresses`].
     Address(IpAddr),
     /// Every node. Unlike the list of nodes, this link follows their [`host_addresses`].
     HostAddresses,
@@ -38,6 +38,8 @@ pub(crate) enum Link {
     FreeAddress(IpAddr),
     /// A node that probes addresses on request.
     Prober,
+    /// A LoadBalancer Service with an address that Weir has not given it or taken over.
+    ForeignIngress,
     /// A name in OVN, where dashes and dots are the same.
     DotForm(Arc<str>),
     // The constants and functions below describe the remaining variants.
@@ -48,6 +50,7 @@ pub(crate) enum Link {
     Audited(Arc<str>),
     DomainNames(Arc<str>),
     LoadBalancerPool,
+    SharingKey(Arc<str>),
     Provider(Arc<str>),
     Layer2Node(Arc<str>),
     BgpNode,
@@ -90,6 +93,11 @@ pub(crate) fn with_domain_names(name: &str) -> Link {
 /// The link of the Subnets and IPPools that are designated for LoadBalancer Services.
 pub(crate) fn load_balancer_pools() -> Link {
     Link::LoadBalancerPool
+}
+
+/// The link of a namespace's Services that have a sharing key.
+pub(crate) fn sharing_key(namespace: &str, key: &str) -> Link {
+    Link::SharingKey(format!("{namespace}/{key}").into())
 }
 
 /// The link of the Subnets of a provider other than the default one.
@@ -165,7 +173,13 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
         }
         Object::Service(service) => {
             let spec = &service.spec;
-            links.extend(spec.load_balancer.as_ref().map(|_| of_namespace(&meta.namespace)));
+            if let Some(asked) = &spec.load_balancer {
+                links.push(of_namespace(&meta.namespace));
+                links.extend(asked.sharing_key.as_ref().map(|key| sharing_key(&meta.namespace, key)));
+                links.extend(
+                    (spec.vip.is_none() && !spec.ingress_ips.is_empty()).then_some(Link::ForeignIngress),
+                );
+            }
             links.extend(spec.external_ips.iter().chain(&spec.ingress_ips).copied().map(Link::Address));
             let mut node_ports = spec.ports.iter().filter_map(|port| port.on_node);
             links.extend(
@@ -219,7 +233,9 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
             links.extend((!gateway.spec.bgp_conf.is_empty()).then(|| routing_domain(&gateway.spec)));
         }
         Object::OvnEip(_) => links.extend(is_announced(meta).then(announced_eips)),
-        Object::Vip(_) if meta.labels.contains_key(keys::LOAD_BALANCER_LABEL) => {
+        Object::Vip(vip) if meta.labels.contains_key(keys::LOAD_BALANCER_LABEL) => {
+            links.extend(addresses(&vip.spec.v4_ip).chain(addresses(&vip.spec.v6_ip)));
+            links.extend(GeneratedFor::of(meta).map(|owner| Link::Owner(owner.uid.into())));
             links.extend(meta.annotations.get(keys::VPC).cloned().map(Link::Vpc))
         }
         Object::TenantNetwork(_) => links.push(of_namespace(&meta.namespace)),

@@ -12,32 +12,45 @@ use serde_json::json;
 
 use super::announce::Announcers;
 use super::pools::{self, Pool};
-use super::{Home, Service};
+use super::{Home, Service, sharing};
 use crate::compile::report::{self, Outcome, invalid, problem, text};
+use crate::compile::view::View;
 use crate::compile::{quota, rows};
 use crate::model::compiled::{Fields, Gate, Kind, KubeFact, ObjectRef};
+use crate::model::links::Link;
 use crate::model::owner::GeneratedFor;
 use crate::model::projected::{Allocation, AllocationStatus};
 use crate::model::watched::{Ingress, LoadBalancer, Meta, Object, Vip};
 
-const NOT_ALLOCATED: &str = "LoadBalancerNotAllocated";
+pub(super) const NOT_ALLOCATED: &str = "LoadBalancerNotAllocated";
 
 /// Where a Service gets its addresses, and which ones if they are known.
-struct Choice<'a> {
+pub(super) struct Choice<'a> {
     pool: Pool<'a>,
-    ips: DualIps,
+    pub(super) ips: DualIps,
 }
 
-/// What the Service's Vip has.
-struct Held<'a> {
-    pool: Pool<'a>,
+/// A Vip that has its addresses.
+pub(super) struct Held<'a> {
+    pub(super) vip: &'a Vip,
+    pub(super) pool: Pool<'a>,
     allocation: Arc<Allocation>,
 }
 
-impl Held<'_> {
-    fn ips(&self) -> DualIps {
+impl<'a> Held<'a> {
+    pub(super) fn of(view: &'a dyn View, vip: &'a Vip) -> Option<Self> {
+        let allocation = view.vip(&vip.meta.name).filter(|state| !state.deleting)?.lease.clone()?;
+        Some(Self { vip, pool: pools::of_vip(view, &vip.meta, &allocation.subnet)?, allocation })
+    }
+
+    pub(super) fn ips(&self) -> DualIps {
         DualIps { v4: self.allocation.v4, v6: self.allocation.v6 }
     }
+}
+
+/// Whether MetalLB's `address-pool` names one of these pools.
+fn names_replaced_pool(asked: &LoadBalancer, pools: &[Pool<'_>]) -> bool {
+    asked.foreign_pool.as_ref().is_some_and(|name| pools.iter().any(|pool| pool.replaces(name)))
 }
 
 fn dual(ips: impl Iterator<Item = IpAddr>) -> DualIps {
@@ -58,34 +71,39 @@ impl<'a> Service<'a> {
         let name = self.vip_name();
         let pools = self.pools(asked);
         let vip = view.stores().named::<Vip>(&name);
-        let marked = spec.vip.as_ref() == Some(&name);
+        let marked = spec.vip.as_ref() == Some(&name) || self.had_shared_address();
         if report::readable(view, &[Kind::Vip]).is_err()
             || !(vip.is_some() || marked || self.is_ours(asked, &pools))
         {
             return;
         }
         let state = view.vip(&name).filter(|vip| !vip.deleting);
-        let held = vip.zip(state.as_ref().and_then(|vip| vip.lease.clone())).and_then(|(vip, allocation)| {
-            Some(Held { pool: pools::of_vip(view, &vip.meta, &allocation.subnet)?, allocation })
-        });
+        let held = vip.and_then(|vip| Held::of(view, vip));
         let reference = ObjectRef::cluster(Kind::Vip, name.clone());
-        if let Some(key) = asked.foreign_pool
-            && asked.pool.is_none()
-        {
-            self.report(
-                rows::NO_EFFECT,
-                &format!("annotation {key} has no effect; use {}", keys::LOAD_BALANCER_POOL),
-            );
+        // A Service can inherit a Vip while its own is being created.
+        for extra in view.stores().linked::<Vip>(Link::Owner(spec.uid.clone())).skip(1) {
+            self.release(extra);
+        }
+        self.report_unknown_pool(asked, &pools, "the annotation has no effect");
+        if self.share(meta, (asked, &pools), home.map(|(vpc, _)| vpc), held.as_ref()) {
+            return;
         }
         let conflict = held.iter().flat_map(|held| held.allocation.ips()).find_map(|ip| self.conflict(ip));
         if let Some((conflict, vip)) = conflict.zip(state.as_ref()) {
             self.report(NOT_ALLOCATED, &format!("{conflict}, so the Service cannot have it"));
             return rows::kube(&mut self.facts, &reference, &vip.uid, Gate::Now, Fields::Absent);
         }
-        let chosen = match home {
+        let mut chosen = match home {
             Some((vpc, _)) => self.choose(meta, (asked, &pools), vpc, held.as_ref()),
             None => problem(NOT_ALLOCATED, "no VPC serves the Service; see its other events"),
         };
+        if let Some(held) = held.as_ref().filter(|held| sharing::heir(view, held.vip).is_some()) {
+            chosen = chosen.and_then(|choice| sharing::check_move(choice, held));
+        }
+        if held.is_none() && marked && self.shows_address_of_another() {
+            // Until then, the nodes would serve its ports there.
+            return self.publish(&[]);
+        }
         if let Err(problem) = &chosen {
             let effect =
                 if held.is_some() { "the Service keeps its address" } else { "the Service has no address" };
@@ -95,9 +113,12 @@ impl<'a> Service<'a> {
         match (chosen, held) {
             (Ok(None) | Err(_), Some(held)) => self.serve(meta, (&reference, asked), home, &held),
             // A Vip's addresses cannot change.
-            (Ok(Some(_)), _) if let Some(vip) = state.as_ref().filter(|vip| vip.lease.is_some()) => {
-                rows::kube(&mut self.facts, &reference, &vip.uid, Gate::Now, Fields::Absent);
+            (Ok(Some(_)), _)
+                if let Some(vip) = vip.filter(|_| state.as_ref().is_some_and(|it| it.lease.is_some())) =>
+            {
+                self.release(vip)
             }
+            (Ok(Some(choice)), _) if vip.is_none() && self.lets_another_go_first(asked, &choice.pool) => {}
             (Ok(Some(choice)), _) => {
                 let announcers =
                     home.map(|(vpc, _)| self.announcers(vpc, &choice.pool, choice.ips)).unwrap_or_default();
@@ -115,8 +136,19 @@ impl<'a> Service<'a> {
         }
     }
 
+    /// The name of the Vip that the Service owns, or would create. It may have passed earlier ones on to other Services.
     pub(super) fn vip_name(&self) -> Arc<str> {
-        format!("service-{}", self.spec.uid).into()
+        let stores = self.view.stores();
+        let uid = &self.spec.uid;
+        if let Some(vip) = sharing::vip_of(self.view, uid) {
+            return vip.meta.name.clone();
+        }
+        let is_free = |name: &String| {
+            let owner = stores.named::<Vip>(name).and_then(|vip| GeneratedFor::of(&vip.meta));
+            owner.is_none_or(|owner| *owner.uid == **uid)
+        };
+        let later = (2..u32::MAX).map(|number| format!("service-{uid}-{number}"));
+        [format!("service-{uid}")].into_iter().chain(later).find(is_free).unwrap_or_default().into()
     }
 
     pub(super) fn report(&mut self, reason: &str, message: &str) {
@@ -129,27 +161,53 @@ impl<'a> Service<'a> {
     }
 
     /// The pools that the Service asks for, or that it may get without asking.
-    fn pools(&self, asked: &LoadBalancer) -> Vec<Pool<'a>> {
+    pub(super) fn pools(&self, asked: &LoadBalancer) -> Vec<Pool<'a>> {
         let (mut pools, named) = match self.provider(asked) {
             Some((provider, subnet)) => (pools::of_provider(self.view, provider), subnet),
             None => (pools::designated(self.view), &asked.pool),
         };
-        pools.retain(|pool| match named {
-            Some(name) => pool.meta().name == *name,
-            None => asked.by_class || self.provider(asked).is_some() || pool.settings.is_automatic(),
-        });
+        if let Some(name) = named {
+            pools.retain(|pool| pool.meta().name == *name);
+        } else if names_replaced_pool(asked, &pools) {
+            pools.retain(|pool| asked.foreign_pool.iter().all(|name| pool.replaces(name)));
+        } else if !asked.by_class && self.provider(asked).is_none() {
+            pools.retain(|pool| pool.settings.is_automatic() || self.names_address_in(asked, pool));
+        }
         pools
     }
 
+    /// Whether the Service asks for one of the pool's addresses, or already has one.
+    fn names_address_in(&self, asked: &LoadBalancer, pool: &Pool<'_>) -> bool {
+        let requested = asked.ips.iter().filter_map(|text| text.parse().ok());
+        let current = asked.ingress.iter().filter_map(|ingress| ingress.ip);
+        requested.chain(current).any(|ip| pool.contains(self.view, ip, false))
+    }
+
+    fn report_unknown_pool(&mut self, asked: &LoadBalancer, pools: &[Pool<'_>], effect: &str) {
+        if let Some(name) = &asked.foreign_pool
+            && asked.pool.is_none()
+            && !names_replaced_pool(asked, pools)
+        {
+            let message = format!("MetalLB's address-pool {name:?} is not one of Weir's pools, so {effect}");
+            self.report(rows::NO_EFFECT, &message);
+        }
+    }
+
     /// A Service without a class is left to the controller that has given it an address outside Weir's pools.
-    fn is_ours(&mut self, asked: &LoadBalancer, pools: &[Pool<'_>]) -> bool {
+    pub(super) fn is_ours(&mut self, asked: &LoadBalancer, pools: &[Pool<'_>]) -> bool {
         let in_pool = |ingress: &Ingress| {
             ingress.ip.is_some_and(|ip| pools.iter().any(|pool| pool.contains(self.view, ip, false)))
         };
+        let for_metallb = asked.foreign_pool.is_some()
+            && !names_replaced_pool(asked, pools)
+            && !pools.iter().any(|pool| self.names_address_in(asked, pool));
         let ours = asked.by_class
             || asked.pool.is_some()
             || self.provider(asked).is_some()
-            || (!pools.is_empty() && asked.ingress.iter().all(in_pool));
+            || (!pools.is_empty() && !for_metallb && asked.ingress.iter().all(in_pool));
+        if !ours && asked.ingress.is_empty() && !pools.is_empty() {
+            self.report_unknown_pool(asked, pools, "Weir leaves the Service to MetalLB");
+        }
         if !ours && asked.provider.is_some() {
             self.report(
                 rows::NO_EFFECT,
@@ -163,7 +221,7 @@ impl<'a> Service<'a> {
         self.spec.cluster_ips.iter().map(Family::of)
     }
 
-    fn requested(&self, asked: &LoadBalancer) -> Outcome<DualIps> {
+    pub(super) fn requested(&self, asked: &LoadBalancer) -> Outcome<DualIps> {
         let mut ips = Vec::new();
         for text in &asked.ips {
             let Ok(ip) = text.parse::<IpAddr>() else {
@@ -182,8 +240,26 @@ impl<'a> Service<'a> {
         Ok(dual(ips.into_iter()))
     }
 
+    /// Whether a Vip has what the Service asks for.
+    pub(super) fn is_satisfied_by(
+        &self,
+        held: &Held<'_>,
+        (asked, pools): (&LoadBalancer, &[Pool<'a>]),
+        vpc: &str,
+    ) -> bool {
+        let Ok(wanted) = self.requested(asked) else { return false };
+        let named =
+            asked.pool.is_some() || self.provider(asked).is_some() || names_replaced_pool(asked, pools);
+        let has = |family| held.allocation.ips().any(|ip| Family::of(&ip) == family);
+        let should_have = |family| self.families().any(|own| own == family) && held.pool.has(family);
+        held.pool.serves(self.view, vpc)
+            && (!named || pools.iter().any(|pool| pool.reference() == held.pool.reference()))
+            && wanted.iter().all(|ip| held.allocation.ips().any(|own| own == ip))
+            && [Family::V4, Family::V6].into_iter().all(|family| has(family) == should_have(family))
+    }
+
     /// The addresses to get; `None` if the Service has what it asks for.
-    fn choose(
+    pub(super) fn choose(
         &self,
         meta: &Meta,
         (asked, pools): (&LoadBalancer, &[Pool<'a>]),
@@ -191,16 +267,7 @@ impl<'a> Service<'a> {
         held: Option<&Held<'a>>,
     ) -> Outcome<Option<Choice<'a>>> {
         let (view, wanted) = (self.view, self.requested(asked)?);
-        let satisfies = |held: &&Held<'_>| {
-            let named = asked.pool.is_some() || self.provider(asked).is_some();
-            let has = |family| held.allocation.ips().any(|ip| Family::of(&ip) == family);
-            let should_have = |family| self.families().any(|own| own == family) && held.pool.has(family);
-            held.pool.serves(view, vpc)
-                && (!named || pools.iter().any(|pool| pool.reference() == held.pool.reference()))
-                && wanted.iter().all(|ip| held.allocation.ips().any(|own| own == ip))
-                && [Family::V4, Family::V6].into_iter().all(|family| has(family) == should_have(family))
-        };
-        if held.as_ref().is_some_and(satisfies) {
+        if held.is_some_and(|held| self.is_satisfied_by(held, (asked, pools), vpc)) {
             return Ok(None);
         }
         if let Some(class) = view.stores().class(&meta.namespace) {
@@ -383,14 +450,14 @@ impl<'a> Service<'a> {
     }
 
     /// Records in the Service whether Weir wrote its status.
-    fn mark(&mut self, vip: Option<&Arc<str>>) {
+    pub(super) fn mark(&mut self, vip: Option<&Arc<str>>) {
         if self.spec.vip.as_ref() != vip {
             let fields = Fields::Annotations([(keys::LOAD_BALANCER_VIP.into(), vip.cloned())].into());
             rows::kube(&mut self.facts, &self.object, &self.spec.uid, Gate::Now, fields);
         }
     }
 
-    fn publish(&mut self, ingress: &[Ingress]) {
+    pub(super) fn publish(&mut self, ingress: &[Ingress]) {
         let status = Fields::Status([("loadBalancer".into(), json!({ "ingress": ingress }))].into());
         rows::kube(&mut self.facts, &self.object, &self.spec.uid, Gate::Committed, status);
     }

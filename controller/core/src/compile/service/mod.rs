@@ -6,7 +6,9 @@ mod budget;
 mod conflicts;
 mod load_balancer;
 pub(super) mod pools;
+mod precedence;
 mod router;
+pub(super) mod sharing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};

@@ -94,6 +94,12 @@ impl<'a> Pool<'a> {
         matches!(self.object, Object::IpPool(_)).then_some(&self.meta().name)
     }
 
+    /// Whether it stands for a pool of MetalLB. One with ranges in several subnets becomes `NAME`, `NAME-part-2` and so on.
+    pub(super) fn replaces(&self, name: &str) -> bool {
+        let suffix = self.meta().name.strip_prefix(name);
+        suffix.is_some_and(|suffix| suffix.is_empty() || suffix.starts_with("-part-"))
+    }
+
     /// Why its addresses cannot be served at all.
     pub(in crate::compile) fn unsuitable(&self) -> Option<String> {
         let overlay = self.subnet.is_ovn() && self.subnet.spec.vlan.is_empty() && !self.subnet.external;

@@ -82,6 +82,7 @@ fn wanted_annotation(key: &str) -> bool {
         || key == crds::keys::MIGRATION_JOB
         || service::FOREIGN_ADDRESSES.contains(&key)
         || service::FOREIGN_POOLS.contains(&key)
+        || service::SHARING_KEYS.contains(&key)
 }
 
 /// An object whose spec and status are still JSON text.

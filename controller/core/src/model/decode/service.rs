@@ -27,6 +27,14 @@ pub(super) const FOREIGN_ADDRESSES: [&str; 4] = [
 ];
 /// The annotations that name a pool of MetalLB.
 pub(super) const FOREIGN_POOLS: [&str; 2] = ["metallb.io/address-pool", "metallb.universe.tf/address-pool"];
+/// The annotations with which Services share an address, in order of precedence.
+pub(super) const SHARING_KEYS: [&str; 5] = [
+    keys::LOAD_BALANCER_SHARING_KEY,
+    "metallb.io/allow-shared-ip",
+    "metallb.universe.tf/allow-shared-ip",
+    "lbipam.cilium.io/sharing-key",
+    "io.cilium/lb-ipam-sharing-key",
+];
 
 #[derive(Default, Deserialize)]
 struct WireSlice {
@@ -81,7 +89,9 @@ fn load_balancer(
         by_class: class.is_some(),
         ips: asked.map(crds::spelling::address).filter(|text| !text.is_empty()).map(Into::into).collect(),
         pool: annotation(keys::LOAD_BALANCER_POOL),
-        foreign_pool: FOREIGN_POOLS.into_iter().find(|key| annotation(key).is_some()),
+        foreign_pool: FOREIGN_POOLS.into_iter().find_map(annotation),
+        sharing_key: SHARING_KEYS.into_iter().find_map(annotation),
+        selector: spec.selector.clone().unwrap_or_default(),
         provider: annotation(keys::ATTACHMENT_PROVIDER)
             .map(|provider| (provider.clone(), annotation(&keys::pod_key(&provider, "logical_switch")))),
         source_ranges: spec.load_balancer_source_ranges.clone().unwrap_or_default(),

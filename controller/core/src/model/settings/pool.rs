@@ -133,6 +133,10 @@ impl<'a> PoolSettings<'a> {
         self.auto_assign().get().is_none_or(|flag| *flag == Ok(true))
     }
 
+    pub(crate) fn shares_across_namespaces(&self) -> bool {
+        self.fields.load_balancer.share_across_namespaces == Some(true)
+    }
+
     /// A selector that cannot be read selects no node.
     pub(crate) fn node_filter(&self) -> impl Fn(&StringMap) -> bool + use<> {
         let requirements = self.nodes().get().cloned().transpose();

@@ -37,6 +37,7 @@ const SETTINGS: &[(&str, &[Kind])] = {
             "attachmentprovider load_balancer_ips load_balancer_pool service_external_ip_from_subnet",
             &[Service],
         ),
+        ("load_balancer_sharing_key", &[Service]),
         ("service_health_check", &[SwitchLbRule, RouterLbRule, Service]),
         ("bgp", &[Subnet, Pod, Service, IptablesEip, OvnEip]),
         ("bgp_export bgp_import", &[Kind::BGP_CONF, VpcNatGateway]),

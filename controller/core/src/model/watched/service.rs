@@ -1,5 +1,6 @@
 //! Views of Services and EndpointSlices.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -87,8 +88,10 @@ pub(crate) struct LoadBalancer {
     /// `loadBalancerIP` and the annotation `load_balancer_ips`, or else MetalLB's or Cilium's.
     pub(crate) ips: Vec<String>,
     pub(crate) pool: Option<Arc<str>>,
-    /// The key of an annotation that names a pool of MetalLB.
-    pub(crate) foreign_pool: Option<&'static str>,
+    /// MetalLB's `address-pool`, which may name a pool of Weir's or one of a MetalLB that still runs.
+    pub(crate) foreign_pool: Option<Arc<str>>,
+    pub(crate) sharing_key: Option<Arc<str>>,
+    pub(crate) selector: BTreeMap<String, String>,
     /// Kube-OVN's `attachmentprovider`, and that provider's `logical_switch`.
     pub(crate) provider: Option<(Arc<str>, Option<Arc<str>>)>,
     pub(crate) source_ranges: Vec<String>,

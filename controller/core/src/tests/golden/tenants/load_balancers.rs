@@ -5,11 +5,11 @@ use serde_json::{Value, json};
 use super::super::{annotate, assert_warning, edit, keys, last_warning};
 use super::*;
 
-fn service(name: &str) -> ObjectRef {
+pub(super) fn service(name: &str) -> ObjectRef {
     ObjectRef::namespaced(Kind::Service, "web", name)
 }
 
-fn pool() -> ObjectRef {
+pub(super) fn pool() -> ObjectRef {
     cluster(Kind::IpPool, "pool")
 }
 
@@ -49,7 +49,7 @@ fn announcers(bench: &Bench, name: &str) -> BTreeSet<String> {
     in_order(bench, name).into_iter().collect()
 }
 
-fn in_order(bench: &Bench, name: &str) -> Vec<String> {
+pub(super) fn in_order(bench: &Bench, name: &str) -> Vec<String> {
     let vip =
         cluster(Kind::Vip, bench.api.annotation(&service(name), crds::keys::LOAD_BALANCER_VIP).unwrap());
     bench
@@ -260,7 +260,7 @@ fn the_annotations_of_metallb_and_cilium_pin_an_address() {
             expose(&mut bench, "a", json!({ "metadata": { "annotations": annotations } })).unwrap(),
             "192.0.2.241"
         );
-        assert_warning(&bench, &service("a"), "use ovn.kubernetes.io/load_balancer_pool");
+        assert_warning(&bench, &service("a"), "is not one of Weir's pools");
         delete(&mut bench, &service("a"));
     }
 }

@@ -9,6 +9,7 @@ mod nat;
 mod own_networks;
 mod security_groups;
 mod settings;
+mod shared_addresses;
 
 use std::collections::BTreeSet;
 
