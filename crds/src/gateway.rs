@@ -18,6 +18,8 @@ pub const ATTACHED_INTERFACE: &str = "net2";
 pub const SECONDARY_VARIABLE: &str = "WEIR_SECONDARY_CNI";
 /// The pod's interface on the external network.
 pub const EXTERNAL_INTERFACE: &str = "net1";
+/// Set in an egress gateway's containers if its external interface is `eth0`, which another plugin configures.
+pub const PRIMARY_NETWORK_VARIABLE: &str = "WEIR_PRIMARY_NETWORK";
 
 /// Everything that a gateway does. What is not listed is removed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

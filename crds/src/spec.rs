@@ -146,6 +146,12 @@ fields! {
         pub bgp_password_secret_ref: Option<SecretKey>,
     }
 
+    /// The added fields of VpcEgressGateway.
+    pub struct EgressGatewayFields {
+        /// With PrimaryCNI, IPv4 traffic leaves through the pod network of another plugin instead of externalSubnet.
+        pub external_network_mode: Option<String>,
+    }
+
     /// The added fields of EvpnConf.
     pub struct EvpnConfFields {
         /// The gateways that may join the VPN.
@@ -184,6 +190,13 @@ fields! {
         /// What happens to a pod whose VPC does not list its namespace: enforce refuses it, warn reports it.
         #[schemars(extend("x-weir-keywords" = ["enforce", "warn"]))]
         pub vpc_namespaces: Option<String>,
+    }
+}
+
+impl EgressGatewayFields {
+    /// Whether traffic leaves through the pods' primary interface.
+    pub fn uses_primary_network(&self) -> bool {
+        self.external_network_mode.as_ref().is_some_and(|mode| mode.trim().eq_ignore_ascii_case("PrimaryCNI"))
     }
 }
 

@@ -5,11 +5,24 @@ use std::net::IpAddr;
 
 use anyhow::{Context, Result, ensure};
 use crds::bgp::Routing;
-use crds::gateway::{ATTACHED_INTERFACE, Config, EXTERNAL_INTERFACE, INTERNAL_INTERFACE, SECONDARY_VARIABLE};
+use crds::gateway::{
+    ATTACHED_INTERFACE, Config, EXTERNAL_INTERFACE, INTERNAL_INTERFACE, PRIMARY_NETWORK_VARIABLE,
+    SECONDARY_VARIABLE,
+};
 
 /// The pod's interface in the VPC. Limits always call it [`INTERNAL_INTERFACE`].
 pub(crate) fn internal_interface() -> &'static str {
     if std::env::var_os(SECONDARY_VARIABLE).is_some() { ATTACHED_INTERFACE } else { INTERNAL_INTERFACE }
+}
+
+/// Whether the external interface is another plugin's, with that plugin's addresses and routes.
+pub(crate) fn uses_primary_network() -> bool {
+    std::env::var_os(PRIMARY_NETWORK_VARIABLE).is_some()
+}
+
+/// The pod's interface to the outside. Limits always call it [`EXTERNAL_INTERFACE`].
+pub(crate) fn external_interface() -> &'static str {
+    if uses_primary_network() { "eth0" } else { EXTERNAL_INTERFACE }
 }
 
 /// The result has no host bits in its CIDRs, and only the first of several entries with one key.

@@ -1,11 +1,11 @@
 //! The pod's sysctls. A privileged init container writes them, and the agent checks them.
 
 use anyhow::{Context, Result, ensure};
-use crds::gateway::{Config, EXTERNAL_INTERFACE};
+use crds::gateway::Config;
 use host::sys::{read_sysctl, write_sysctl};
 use ipnet::IpNet;
 
-use crate::config::internal_interface;
+use crate::config::{external_interface, internal_interface};
 
 const IPV4: &str = "ipv4/ip_forward";
 const IPV6: &str = "ipv6/conf/all/forwarding";
@@ -41,16 +41,17 @@ impl Forwarding {
         if self == Self::None {
             return vec![(IPV4.into(), "0"), (IPV6.into(), "0")];
         }
+        let external = external_interface();
         let mut settings = vec![(IPV4.to_owned(), "1")];
-        for link in ["all", "default", internal_interface(), EXTERNAL_INTERFACE] {
+        for link in ["all", "default", internal_interface(), external] {
             // The way back to a VPC source is known only to marked packets.
             settings.push((format!("ipv4/conf/{link}/rp_filter"), "0"));
         }
         // Addresses of the VPC must not show in ARP on a network that tenants share.
-        settings.push((format!("ipv4/conf/{EXTERNAL_INTERFACE}/arp_ignore"), "1"));
-        settings.push((format!("ipv4/conf/{EXTERNAL_INTERFACE}/arp_announce"), "2"));
+        settings.push((format!("ipv4/conf/{external}/arp_ignore"), "1"));
+        settings.push((format!("ipv4/conf/{external}/arp_announce"), "2"));
         if self == Self::Dual {
-            settings.push((format!("ipv6/conf/{EXTERNAL_INTERFACE}/disable_ipv6"), "0"));
+            settings.push((format!("ipv6/conf/{external}/disable_ipv6"), "0"));
             settings.push((IPV6.to_owned(), "1"));
         }
         settings

@@ -31,10 +31,12 @@ impl Interfaces {
             netlink.link(name).await?.with_context(|| format!("the pod has no interface {name}"))
         };
         let (internal, external) =
-            (link(config::internal_interface()).await?, link(EXTERNAL_INTERFACE).await?);
+            (link(config::internal_interface()).await?, link(config::external_interface()).await?);
         let addresses = netlink.addresses(None).await?;
         let of = |index| addresses.iter().filter(move |a| a.index == index && !a.link_scope).map(|a| a.net);
-        let is_eip = |net: &IpNet| net.prefix_len() == net.max_prefix_len();
+        // Calico and Cilium give a pod a /32.
+        let has_eips = !config::uses_primary_network();
+        let is_eip = |net: &IpNet| has_eips && net.prefix_len() == net.max_prefix_len();
         Ok(Self {
             internal_addresses: of(internal.index).collect(),
             external_addresses: of(external.index).filter(|net| !is_eip(net)).collect(),

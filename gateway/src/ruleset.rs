@@ -9,7 +9,7 @@ use crds::bgp::{Evpn, Routing};
 use crds::gateway::{Config, Direction, EXTERNAL_INTERFACE as EXTERNAL, INTERNAL_INTERFACE, Limit, Protocol};
 use ipnet::IpNet;
 
-use crate::config::internal_interface;
+use crate::config::{external_interface, internal_interface};
 use crate::tunnel::{self, BRIDGE};
 
 pub(crate) const TABLE: &str = "inet weir-gateway";
@@ -26,7 +26,7 @@ const HIGHEST_RATE: u64 = 12_500_000_000;
 /// A script that replaces the table in one transaction. `endpoints` are the other ends of its VXLAN tunnels.
 pub(crate) fn render(config: &Config, routing: Option<&Routing>, endpoints: &BTreeSet<IpAddr>) -> String {
     let (internal, tunnelled) = (internal_interface(), routing.is_some_and(|it| it.tunnelled));
-    let outside = if tunnelled { BRIDGE } else { EXTERNAL };
+    let outside = if tunnelled { BRIDGE } else { external_interface() };
     let neighbors = routing.and_then(|it| it.peering.as_ref()).into_iter().flat_map(|it| &it.neighbors);
     let sessions = |address: &str, port: &str, verdict: &str| -> Vec<String> {
         neighbors
@@ -214,7 +214,8 @@ fn limits(config: &Config, direction: Direction) -> Vec<String> {
 
 fn matched(limit: &Limit) -> String {
     let side = if limit.direction == Direction::Ingress { "iifname" } else { "oifname" };
-    let interface = if limit.interface == INTERNAL_INTERFACE { internal_interface() } else { EXTERNAL };
+    let interface =
+        if limit.interface == INTERNAL_INTERFACE { internal_interface() } else { external_interface() };
     let mut packets = format!("{side} {interface}");
     for (field, net) in [("saddr", limit.source), ("daddr", limit.destination)] {
         if let Some(net) = net {

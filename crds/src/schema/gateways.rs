@@ -159,7 +159,11 @@ pub(super) fn vpc_egress_gateway() -> Definition {
         ("bandwidth", object([("ingress", rate()), ("egress", rate())]).about("Limits of each replica.")),
         ("observability", observability().about("Not supported.")),
     ])
-    .required(&["externalSubnet"])
+    .with_fields_of::<added::EgressGatewayFields>()
+    .rule(
+        "has(self.externalSubnet) || has(self.externalNetworkMode)",
+        "A gateway needs externalSubnet, or externalNetworkMode PrimaryCNI.",
+    )
     .rule(
         "!has(self.internalIPs) || size(self.internalIPs) == 0 || size(self.internalIPs) >= self.replicas",
         "internalIPs needs at least as many entries as there are replicas.",

@@ -28,6 +28,8 @@ pub type Vpc = Custom<crds::VpcSpec, crds::VpcStatus>;
 pub type IpPool = Custom<crds::IpPoolSpec, crds::IpPoolStatus>;
 /// See [`crds::SecurityGroup`].
 pub type SecurityGroup = Custom<crds::SecurityGroupSpec, crds::SecurityGroupStatus>;
+/// See [`crds::VpcEgressGateway`].
+pub type VpcEgressGateway = Custom<crds::VpcEgressGatewaySpec, crds::VpcEgressGatewayStatus>;
 /// See [`crds::VpcNatGateway`].
 pub type VpcNatGateway = Custom<crds::VpcNatGatewaySpec, crds::VpcNatGatewayStatus>;
 
@@ -168,13 +170,13 @@ objects! {
         IptablesDnatRule(IptablesDnatRule),
         IptablesSnatRule(IptablesSnatRule),
         QosPolicy(QosPolicy),
-        VpcEgressGateway(VpcEgressGateway),
     }
     extended {
         Subnet,
         Vpc,
         IpPool,
         SecurityGroup,
+        VpcEgressGateway,
         VpcNatGateway,
     }
 }

@@ -132,9 +132,14 @@ fn steer(
         nets = left;
     }
     // A family that the external subnet lacks keeps its usual route.
-    let external = super::cidrs(view, &spec.external_subnet);
+    let families = match spec.added.uses_primary_network() {
+        true => vec![Family::V4],
+        false => {
+            super::cidrs(view, &spec.external_subnet).iter().map(|net| Family::of(&net.addr())).collect()
+        }
+    };
     let id = id(&gateway.meta);
-    for family in external.iter().map(|net| Family::of(&net.addr())) {
+    for family in families {
         let ip = acl::ip(family);
         let steering = Steering { view, vpc, family, id: (EGRESS_ID, &id) };
         for (priority, set) in [(CIDRS, acl::set_of(&nets, family)), (SELECTED, selected(gateway, family))] {
@@ -150,11 +155,34 @@ fn steer(
     outcome
 }
 
+/// `None` if traffic leaves through the primary network.
+fn external_subnet<'a>(view: &dyn View, gateway: &'a VpcEgressGateway) -> Outcome<Option<&'a str>> {
+    let spec = &gateway.spec;
+    if !spec.added.uses_primary_network() {
+        if spec.external_subnet.is_empty() {
+            return invalid("set externalSubnet, or externalNetworkMode PrimaryCNI");
+        }
+        return Ok(Some(&spec.external_subnet));
+    }
+    if !view.config().secondary {
+        return invalid(
+            "externalNetworkMode PrimaryCNI needs Weir to be a secondary CNI; set externalSubnet instead",
+        );
+    }
+    let names = [&spec.external_subnet, &spec.external_ip_pool, &spec.bgp_conf];
+    if names.iter().any(|name| !name.is_empty()) || !spec.external_ips.is_empty() {
+        return invalid(
+            "with externalNetworkMode PrimaryCNI, remove externalSubnet, externalIPs, externalIPPool and bgpConf",
+        );
+    }
+    Ok(None)
+}
+
 fn generate(view: &dyn View, gateway: &VpcEgressGateway, object: &ObjectRef, facts: &mut Facts) -> Outcome {
     let (spec, vpc) = (&gateway.spec, vpc(view, &gateway.spec));
     let internal = &internal_subnet(view, spec)?;
     let mut workload =
-        Workload::new(view, &gateway.meta, object.clone(), vpc, [internal, &spec.external_subnet])?;
+        Workload::new(view, &gateway.meta, object.clone(), vpc, (internal, external_subnet(view, gateway)?))?;
     let replicas = spec.replicas.unwrap_or(1);
     for (key, field, ips, pool) in [
         (

@@ -130,7 +130,7 @@ fn generate(
         &gateway.meta,
         object.clone(),
         &spec.vpc,
-        [&spec.subnet, external_subnet(gateway)],
+        (&spec.subnet, Some(external_subnet(gateway))),
     )?;
     for (key, value) in &spec.annotations {
         if workload.template["metadata"]["annotations"].get(key).is_none() {
@@ -159,6 +159,13 @@ fn generate(
             |text: &str| text.trim().parse().is_ok_and(|ip: IpAddr| nets.iter().any(|net| net.contains(&ip)));
         if !spec.lan_ip.split(',').all(inside) {
             return invalid(format!("lanIp {:?} is not an address of Subnet {}", spec.lan_ip, spec.subnet));
+        }
+        let mut ips = spec.lan_ip.split(',').filter_map(|text| text.trim().parse::<IpAddr>().ok());
+        if let Some(ip) = ips.find(|ip| workload.config.internal_gateways.contains(ip)) {
+            return invalid(format!(
+                "lanIp {ip} is the gateway of Subnet {}; use a free address, and list the subnet in internalSubnets",
+                spec.subnet
+            ));
         }
         workload.annotate(&keys::pod_key(&workload.internal, "ip_address"), &spec.lan_ip);
     }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use crds::bgp::{self, Routing};
 use crds::gateway::{
-    ATTACHED_INTERFACE, CONFIG_DIRECTORY, CONFIG_KEY, Config, EXTERNAL_INTERFACE, Route, SECONDARY_VARIABLE,
+    ATTACHED_INTERFACE, CONFIG_DIRECTORY, CONFIG_KEY, Config, EXTERNAL_INTERFACE, PRIMARY_NETWORK_VARIABLE,
+    Route, SECONDARY_VARIABLE,
 };
 use crds::spec::SecretKey;
 use crds::{keys, net};
@@ -52,12 +53,13 @@ pub(super) struct Workload<'a> {
 }
 
 impl<'a> Workload<'a> {
+    /// Without an `external` subnet, traffic leaves through the primary network of another plugin.
     pub(super) fn new(
         view: &'a dyn View,
         owner: &'a Meta,
         object: ObjectRef,
         vpc: &str,
-        [internal, external]: [&str; 2],
+        (internal, external): (&str, Option<&str>),
     ) -> Outcome<Self> {
         // A StatefulSet adds 11 characters to its name in a label.
         generated::check_name(&object.name, 52)?;
@@ -68,15 +70,22 @@ impl<'a> Workload<'a> {
                 object.namespace
             ));
         }
-        let (inside, outside) = (report::subnet(view, internal)?, report::subnet(view, external)?);
+        let inside = report::subnet(view, internal)?;
+        let outside = external.map(|name| report::subnet(view, name)).transpose()?;
         if inside.spec.vpc != vpc || !inside.is_ovn() {
             return invalid(format!("Subnet {internal} is not an OVN subnet of Vpc {vpc}"));
         }
-        let (mut networks, provider, kind) = attachment(view, external, &outside.spec.provider)?;
+        let (mut networks, provider, kind) = match external.zip(outside.as_ref()) {
+            Some((name, subnet)) => attachment(view, name, &subnet.spec.provider)?,
+            None => (String::new(), String::new(), NadKind::Other),
+        };
         let (secondary, mut own) = (view.config().secondary, keys::DEFAULT_PROVIDER.to_owned());
         if secondary {
             let network = generated::network_of(view, internal)?;
-            networks = format!("{network}@{ATTACHED_INTERFACE},{networks}@{EXTERNAL_INTERFACE}");
+            networks = match external {
+                Some(_) => format!("{network}@{ATTACHED_INTERFACE},{networks}@{EXTERNAL_INTERFACE}"),
+                None => format!("{network}@{ATTACHED_INTERFACE}"),
+            };
             own.clone_from(&inside.spec.provider);
         }
         let image = &view.config().image;
@@ -86,10 +95,12 @@ impl<'a> Workload<'a> {
         let gateways = |text: &str| net::parse_dual_ips(text).unwrap_or_default().iter().collect::<Vec<_>>();
         let mut config = Config {
             internal_gateways: gateways(inside.gateway()),
-            external_gateways: gateways(outside.gateway()),
+            external_gateways: outside.map(|subnet| gateways(subnet.gateway())).unwrap_or_default(),
             ..Config::default()
         };
-        for subnet in view.vpc_subnets(vpc).iter().filter(|name| ![internal, external].contains(&&***name)) {
+        for subnet in
+            view.vpc_subnets(vpc).iter().filter(|name| ![Some(internal), external].contains(&Some(&***name)))
+        {
             let routed =
                 view.subnet(subnet).is_some_and(|subnet| subnet.is_ovn() && subnet.has_logical_gateway());
             for cidr in super::cidrs(view, subnet).into_iter().filter(|_| routed) {
@@ -104,10 +115,8 @@ impl<'a> Workload<'a> {
                 "annotations": {
                     keys::pod_key(&own, "logical_switch"): internal,
                     keys::NETWORKS: networks,
-                    keys::pod_key(&provider, "logical_switch"): external,
                     // It forwards packets with other sources than its own.
                     keys::pod_key(&own, "port_security"): "false",
-                    keys::pod_key(&provider, "port_security"): "false",
                 },
             },
             "spec": {
@@ -129,8 +138,16 @@ impl<'a> Workload<'a> {
                 "volumes": [{ "name": "config", "configMap": { "name": config_map(&object).name } }],
             },
         });
+        let mut variables = vec![json!({ "name": SECONDARY_VARIABLE, "value": "true" })];
+        if let Some(external) = external {
+            let annotations = &mut template["metadata"]["annotations"];
+            annotations[keys::pod_key(&provider, "logical_switch")] = external.into();
+            annotations[keys::pod_key(&provider, "port_security")] = "false".into();
+        } else {
+            variables.push(json!({ "name": PRIMARY_NETWORK_VARIABLE, "value": "true" }));
+        }
         for list in ["containers", "initContainers"].into_iter().filter(|_| secondary) {
-            template["spec"][list][0]["env"] = json!([{ "name": SECONDARY_VARIABLE, "value": "true" }]);
+            template["spec"][list][0]["env"] = json!(variables);
         }
         let addressed = kind != NadKind::Other;
         Ok(Self { view, owner, object, internal: own, provider, addressed, config, routing: None, template })

@@ -35,7 +35,10 @@ pub type IptablesSnatRule = Custom<crds::IptablesSnatRuleSpec, crds::IptablesSna
 /// See [`crds::QosPolicy`].
 pub type QosPolicy = Custom<crds::QosPolicySpec, crds::QosPolicyStatus>;
 /// See [`crds::VpcEgressGateway`].
-pub type VpcEgressGateway = Custom<crds::VpcEgressGatewaySpec, crds::VpcEgressGatewayStatus>;
+pub(crate) type VpcEgressGateway = Custom<
+    Extended<crds::VpcEgressGatewaySpec, crds::spec::EgressGatewayFields>,
+    crds::VpcEgressGatewayStatus,
+>;
 
 /// A ConfigMap. Its data is kept only if it is generated or holds settings.
 pub type ConfigMap = Parsed<BTreeMap<String, String>>;
