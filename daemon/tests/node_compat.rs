@@ -8,10 +8,10 @@ use crate::support::new_namespace;
 use crate::support::process::{TestNode, until};
 use crate::support::underlay::sh;
 
-/// With `--non-primary-cni-mode` another plugin owns the firewall and the node condition. Rules from primary mode
-/// are removed, foreign ones stay, and routes to pods are still maintained.
+/// With `--non-primary-cni-mode` another plugin owns Services and the node condition. Their rules from primary mode
+/// are removed, foreign ones stay, and `natOutgoing` and routes to pods are still maintained.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn beside_another_plugin_there_are_routes_and_no_rules() {
+async fn beside_another_plugin_there_are_routes_and_no_service_rules() {
     let machine = TestNode::boot().await;
     {
         let _before = machine.start_daemon();
@@ -32,13 +32,20 @@ async fn beside_another_plugin_there_are_routes_and_no_rules() {
 
     let _agent = machine.start_daemon_with(&["--non-primary-cni-mode"]);
     machine.wait_ready().await;
-    until(&machine, "our rules go", async || !rules().contains("OVN-")).await;
+    until(&machine, "the rules for Services go", async || !rules().contains("ovn40services")).await;
     let sets = run(&machine.namespace, "ipset list -n");
-    assert!(sets.contains("OTHERS") && !sets.contains("ovn40"), "{sets}");
+    assert!(sets.contains("OTHERS") && sets.contains("ovn40subnets-nat"), "{sets}");
     assert!(rules().contains("OTHERS"));
     sh(&machine.namespace, "ip route del 10.16.0.0/16 dev ovn0");
     until(&machine, "the route is back", async || routes().contains(route)).await;
-    assert!(!rules().contains("OVN-"), "a pass makes none");
+    let saved = rules();
+    assert!(
+        saved.contains("ovn40subnets-nat src -m set ! --match-set ovn40subnets dst -j OVN-MASQUERADE"),
+        "{saved}"
+    );
+    for unwanted in ["OVN-PREROUTING", "OVN-OUTPUT", "-j ACCEPT", "0x4000"] {
+        assert!(!saved.contains(unwanted), "{unwanted}: {saved}");
+    }
     assert!(run(&machine.namespace, "nft list tables").contains("weir-tunnels"));
     sh(&machine.namespace, "nft insert rule inet weir-tunnels forward udp dport 1 accept");
     sh(&machine.namespace, "ip route del 10.16.0.0/16 dev ovn0");

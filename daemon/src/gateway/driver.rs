@@ -52,6 +52,8 @@ pub struct Gateway {
     /// The pods whose traffic leaves through a gateway pod or the router's NAT.
     pub(crate) rerouted: BTreeSet<ipnet::IpNet>,
     pub(crate) exclusions: super::Exclusions,
+    /// Another plugin has the pod network, so only `natOutgoing` and the closed ports need rules.
+    pub(crate) secondary: bool,
 }
 
 const BOTH: [Family; 2] = [Family::V4, Family::V6];
@@ -84,10 +86,11 @@ impl Gateway {
             routes_only: false,
             rerouted: BTreeSet::new(),
             exclusions: Default::default(),
+            secondary: false,
         }
     }
 
-    /// Switches to non-primary mode: removes the managed rules and ipsets and stops creating them. Routes are still
+    /// Removes the managed rules and ipsets and stops creating them. Routes are still
     /// reconciled, as the node needs them to reach Weir's pods.
     ///
     /// # Errors
@@ -103,6 +106,10 @@ impl Gateway {
     fn wanted(&self, inputs: &Inputs, observed: &Observed) -> HostState {
         let mut wanted = HostState::with_rerouted(inputs, &self.rerouted);
         wanted.routes = self.exclusions.apply(wanted.routes, &observed.routes);
+        if self.secondary {
+            wanted.ipv4 = inputs.ipv4.then(|| rules::secondary(inputs, Family::V4));
+            wanted.ipv6 = inputs.ipv6.then(|| rules::secondary(inputs, Family::V6));
+        }
         // Rules cannot be written without their ipsets.
         if self.routes_only || observed.sets_unread { wanted.without_firewall() } else { wanted }
     }

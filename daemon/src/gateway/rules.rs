@@ -63,6 +63,31 @@ pub(super) fn wanted(
     tables
 }
 
+/// The tables of a secondary CNI. They match only packets from Weir's subnets, and accept none, so the primary plugin's
+/// Services and policies work as before.
+pub(super) fn secondary(inputs: &Inputs, family: Family) -> BTreeMap<Table, DesiredTable> {
+    let names = Names::new(family);
+    let random = if inputs.config.random_fully { " --random-fully" } else { "" };
+    let mut tables = unwanted(family);
+
+    let nat = tables.entry(Table::Nat).or_default();
+    let mut postrouting = vec![rule(&[&not_from(&names.subnets), "-j RETURN"])];
+    postrouting.extend(nat_outgoing(inputs, family, &names, random));
+    nat.chains.insert("OVN-POSTROUTING".into(), postrouting);
+    nat.chains
+        .insert("OVN-MASQUERADE".into(), vec![Rule::new(CLEAR), Rule::new(format!("-j MASQUERADE{random}"))]);
+    nat_policy(inputs, family, &mut nat.chains);
+    nat.jumps = vec![jump("POSTROUTING", "OVN-POSTROUTING", "postrouting")];
+
+    let filter = tables.entry(Table::Filter).or_default();
+    filter.chains.insert("OVN-INPUT".into(), refusals(inputs, family, "-i ovn0", ""));
+    filter
+        .chains
+        .insert("OVN-FORWARD".into(), refusals(inputs, family, "-i ovn0", &to(&names.other_node_addr)));
+    filter.jumps = vec![jump("INPUT", "OVN-INPUT", "input"), jump("FORWARD", "OVN-FORWARD", "forward")];
+    tables
+}
+
 /// Tables without any managed rule, for cleanup and for the unused backend.
 pub(super) fn unwanted(family: Family) -> BTreeMap<Table, DesiredTable> {
     let names = Names::new(family);
@@ -195,6 +220,15 @@ fn nat_postrouting(
     rules.extend([
         rule(&[&marked(LOCAL_ONLY), &to(&names.distributed), "-j RETURN"]),
         rule(&[&marked(LOCAL_ONLY), masquerade]),
+    ]);
+    rules.extend(nat_outgoing(inputs, family, names, random));
+    rules
+}
+
+/// Translates what leaves the subnets with `natOutgoing`.
+fn nat_outgoing(inputs: &Inputs, family: Family, names: &Names, random: &str) -> Vec<Rule> {
+    let masquerade = "-j OVN-MASQUERADE";
+    let mut rules = Vec::from([
         // Do not masquerade replies to connections that were routed in.
         Rule::new("-p tcp -m tcp --tcp-flags SYN NONE -m conntrack --ctstate NEW -j RETURN"),
         rule(&[&not_from(&names.subnets), &not_from(&names.other_node), &to(&names.nat), "-j RETURN"]),

@@ -136,11 +136,10 @@ impl HostLoop {
                 () = tokio::time::sleep(RETRY) => {}
             }
         };
-        if self.flags.non_primary_cni_mode {
-            self.leave_firewall(&mut gateway, &cancel).await;
-            return self.keep(gateway, objects, cancel).await;
-        }
-        if let Err(error) = tunnel_guard::remove().await {
+        gateway.secondary = self.flags.non_primary_cni_mode;
+        if !gateway.secondary
+            && let Err(error) = tunnel_guard::remove().await
+        {
             tracing::warn!(error = %error, "failed to remove the rules of the secondary CNI mode");
         }
         let host = self.plugger.host.clone();
@@ -468,17 +467,6 @@ impl HostLoop {
                 self.plugger.metrics.host_changes(1);
             }
             Err(error) => tracing::warn!(error = %error, "failed to enable IP forwarding"),
-        }
-    }
-
-    /// Removes the managed firewall state, for non-primary mode.
-    async fn leave_firewall(&self, gateway: &mut Gateway, cancel: &CancellationToken) {
-        while let Err(error) = gateway.leave_firewall().await {
-            tracing::warn!(error = %error, "failed to remove firewall rules for non-primary mode; retrying");
-            tokio::select! {
-                () = cancel.cancelled() => return,
-                () = tokio::time::sleep(RETRY) => {}
-            }
         }
     }
 }

@@ -40,8 +40,7 @@ fn example(cluster: &Cluster, verb: &str) -> Result<()> {
 
 /// What the primary network consists of on the nodes.
 fn primary_state(cluster: &Cluster) -> Result<String> {
-    let script =
-        "cd /etc/cni/net.d; md5sum *; ip route | grep -E '^default|10.244'; iptables-save | grep OVN || true";
+    let script = "cd /etc/cni/net.d; md5sum *; ip route | grep -E '^default|10.244'; iptables-save | grep -E '10.244.0.0/16 -j MASQ|ovn40services' || true";
     let mut state = cluster.kubectl(&["get", "nodes", "--output=jsonpath={..conditions[*].type}"])?;
     for node in cluster.nodes()? {
         state += &cluster.sh(&node, script)?;
@@ -210,6 +209,13 @@ fn tenants_use_attachments_and_the_primary_network_is_left_alone() -> Result<()>
         undisturbed(cluster, &pods, "uninstall Weir", || {
             install::helm(&cluster.lab, ["uninstall", install::RELEASE]).map(drop)
         })?;
+        for node in cluster.nodes()? {
+            ensure!(
+                !cluster.sh(&node, "iptables-save")?.contains("OVN"),
+                "{} still has Weir's rules",
+                node.name
+            );
+        }
         let [late] = start(&namespace, [("late", "n1", json!({}))])?;
         reachable(cluster, &late.source(), &pods[1].addresses, PORT)
     })

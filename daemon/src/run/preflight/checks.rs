@@ -111,8 +111,7 @@ pub fn contradictions(flags: &Flags) -> Vec<Finding> {
     }
     if flags.non_primary_cni_mode && flags.clamp_mss {
         warn(
-            "--clamp-mss has no effect with --non-primary-cni-mode, which leaves the host's firewall alone"
-                .into(),
+            "--clamp-mss has no effect with --non-primary-cni-mode".into(),
             "remove it, or clamp the MSS in the primary CNI",
         );
     }
