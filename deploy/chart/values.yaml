@@ -26,6 +26,8 @@ ovn:
   # Raft election timer in milliseconds.
   electionTimer: 3000
   northdThreads: 1
+  # Namespaces whose pods may connect to the databases, such as OpenStack's. Those pods control the whole network.
+  clientNamespaces: []
   # Relays of the southbound database on each member, up to 8. They serve the nodes, on ports 6649 and up.
   # With node certificates there is at least one.
   relays: 0

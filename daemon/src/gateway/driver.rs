@@ -54,6 +54,8 @@ pub struct Gateway {
     pub(crate) exclusions: super::Exclusions,
     /// Another plugin has the pod network, so only `natOutgoing` and the closed ports need rules.
     pub(crate) secondary: bool,
+    /// The pods that may connect to the databases.
+    pub(crate) database_clients: BTreeSet<ipnet::IpNet>,
 }
 
 const BOTH: [Family; 2] = [Family::V4, Family::V6];
@@ -87,6 +89,7 @@ impl Gateway {
             rerouted: BTreeSet::new(),
             exclusions: Default::default(),
             secondary: false,
+            database_clients: BTreeSet::new(),
         }
     }
 
@@ -110,6 +113,7 @@ impl Gateway {
             wanted.ipv4 = inputs.ipv4.then(|| rules::secondary(inputs, Family::V4));
             wanted.ipv6 = inputs.ipv6.then(|| rules::secondary(inputs, Family::V6));
         }
+        super::database_clients::admit(&mut wanted, &self.database_clients);
         // Rules cannot be written without their ipsets.
         if self.routes_only || observed.sets_unread { wanted.without_firewall() } else { wanted }
     }

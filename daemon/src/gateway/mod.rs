@@ -9,6 +9,7 @@
 //! are created before the rules that use them and destroyed after.
 
 mod counters;
+mod database_clients;
 mod default_vpc;
 mod driver;
 mod exclusions;

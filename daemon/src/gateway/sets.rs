@@ -21,10 +21,11 @@ pub(super) fn policy_sets(family: Family, rule: &str) -> (String, String) {
     (set_name(family, &format!("natpr-{rule}-src")), set_name(family, &format!("natpr-{rule}-dst")))
 }
 
-/// Whether an undesired set is destroyed. Only NAT policy sets are; the others belong to Kube-OVN features that Weir
-/// lacks.
+/// Whether an undesired set is destroyed. The others belong to Kube-OVN features that Weir lacks.
 pub(super) fn is_retired(name: &str) -> bool {
-    ["ovn40natpr-", "ovn60natpr-"].iter().any(|prefix| name.starts_with(prefix))
+    ["ovn40natpr-", "ovn60natpr-", "ovn40database-clients", "ovn60database-clients"]
+        .iter()
+        .any(|prefix| name.starts_with(prefix))
 }
 
 /// All wanted sets of the families in use.

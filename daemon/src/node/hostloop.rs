@@ -62,8 +62,8 @@ pub struct HostLoop {
     pub home: DefaultVpcTracker,
 }
 
-/// What [`super::rerouted`] publishes.
-type Rerouted = watch::Receiver<Option<BTreeSet<ipnet::IpNet>>>;
+/// What [`super::rerouted`] and [`super::database_clients`] publish.
+type PodAddresses = watch::Receiver<Option<BTreeSet<ipnet::IpNet>>>;
 
 /// Subscriptions to the objects that the inputs depend on.
 struct Watched {
@@ -75,12 +75,13 @@ struct Watched {
     ips: watch::Receiver<Snapshot<IpView>>,
     /// Pods or IP objects are not listed yet.
     awaits_pods: bool,
-    rerouted: Rerouted,
+    rerouted: PodAddresses,
+    database_clients: PodAddresses,
     routes: RouteGuard,
 }
 
 impl Watched {
-    fn of(cluster: &Cluster, rerouted: Rerouted, path: &ApiPath) -> Self {
+    fn of(cluster: &Cluster, rerouted: PodAddresses, database_clients: PodAddresses, path: &ApiPath) -> Self {
         let any = crate::kube::Subscriptions::default()
             .and(cluster.nodes.subscribe())
             .and(cluster.subnets.subscribe())
@@ -94,6 +95,7 @@ impl Watched {
             awaits_pods: true,
             routes: RouteGuard::new(path),
             rerouted,
+            database_clients,
         }
     }
 
@@ -108,6 +110,7 @@ impl Watched {
         tokio::select! {
             watched = self.any.changed() => watched,
             Ok(()) = self.rerouted.changed() => true,
+            Ok(()) = self.database_clients.changed() => true,
             () = self.routes.changed() => true,
             changed = self.pods.changed(), if by_pod => changed.is_ok(),
             changed = self.ips.changed(), if by_pod => changed.is_ok(),
@@ -118,12 +121,19 @@ impl Watched {
 impl HostLoop {
     /// Runs until cancelled.
     pub async fn run(self, cancel: CancellationToken) {
-        self.run_with(watch::channel(Some(BTreeSet::new())).1, ApiPath::default(), cancel).await;
+        let none = watch::channel(Some(BTreeSet::new())).1;
+        self.run_with(none.clone(), none, ApiPath::default(), cancel).await;
     }
 
     /// Like [`Self::run`], but also brings back the replies of rerouted pods, and keeps the path to the API open.
-    pub(crate) async fn run_with(mut self, rerouted: Rerouted, path: ApiPath, cancel: CancellationToken) {
-        let objects = Watched::of(&self.plugger.cluster, rerouted, &path);
+    pub(crate) async fn run_with(
+        mut self,
+        rerouted: PodAddresses,
+        database_clients: PodAddresses,
+        path: ApiPath,
+        cancel: CancellationToken,
+    ) {
+        let objects = Watched::of(&self.plugger.cluster, rerouted, database_clients, &path);
         let mut gateway = loop {
             match Gateway::new(Tools::system(), Some(self.plugger.host.netlink.clone())).await {
                 Ok(gateway) => break gateway,
@@ -170,7 +180,13 @@ impl HostLoop {
             if let Some(nets) = rerouted.as_ref().filter(|nets| **nets != gateway.rerouted) {
                 (gateway.rerouted, last) = (nets.clone(), None);
             }
+            let clients = objects.database_clients.borrow_and_update().clone();
+            if let Some(nets) = clients.as_ref().filter(|nets| **nets != gateway.database_clients) {
+                gateway.database_clients = nets.clone();
+                last = None;
+            }
             let ready = rerouted.is_some()
+                && clients.is_some()
                 && cluster.nodes.synced()
                 && cluster.subnets.synced()
                 && cluster.service_cidrs.get().settled()

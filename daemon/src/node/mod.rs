@@ -5,6 +5,7 @@ pub(crate) mod bgp;
 pub(crate) mod certificate;
 pub mod context;
 pub mod daemons;
+pub(crate) mod database_clients;
 pub(crate) mod external_arp;
 pub mod external_port;
 pub(crate) mod host_firewall;

@@ -340,7 +340,13 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
         counters,
         home: DefaultVpcTracker::new(std::time::Instant::now()),
     };
-    tasks.keep("host network loop", host_loop.run_with(rerouted, api_path, cancel.clone()));
+    let (publish, clients) = watch::channel(None);
+    let router = flags.cluster_router.clone();
+    tasks.keep(
+        "database client watch",
+        crate::node::database_clients::follow(kube.clone(), options.database_clients, router, publish),
+    );
+    tasks.keep("host network loop", host_loop.run_with(rerouted, clients, api_path, cancel.clone()));
     let ports = portloop::keep_ports(plugger.clone(), flags.clone(), changes.subscribe(), cancel.clone());
     tasks.keep("port settings loop", ports);
     tasks.keep("probe proxy", probes::run(plugger.clone(), flags.clone(), cancel.clone()));

@@ -211,6 +211,9 @@ spec:
             {{- with .Values.agent.domainMinTTL }}
             - {name: WEIR_DOMAIN_MIN_TTL, value: {{ quote . }}}
             {{- end }}
+            {{- with .Values.ovn.clientNamespaces }}
+            - {name: WEIR_DATABASE_CLIENTS, value: {{ join "," . | quote }}}
+            {{- end }}
             {{- with .Values.agent.clusterDNS }}
             - {name: WEIR_CLUSTER_DNS, value: {{ join "," . | quote }}}
             {{- end }}

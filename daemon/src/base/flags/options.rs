@@ -26,6 +26,9 @@ pub struct Options {
     /// Request this node's own certificate for the southbound database (Weir only).
     #[arg(long, env = "OVN_NODE_CERTIFICATES", value_parser = parse_switch, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub node_certificates: bool,
+    /// The namespaces whose pods may connect to OVN's databases, separated by commas (Weir only).
+    #[arg(long, env = "WEIR_DATABASE_CLIENTS", default_value = "", value_name = "NAMESPACES")]
+    pub database_clients: String,
     /// Log filter, such as info,daemon::pod=debug, which overrides -v. Defaults to env WEIR_LOG (Weir only).
     #[arg(long, value_parser = parse_filter)]
     pub log_filter: Option<String>,
