@@ -135,6 +135,7 @@ separate_oom_kills
 prepare_database "$etc/conf.db" "$schemas/vswitch.ovsschema"
 run ovsdb-server ovsdb-server "$etc/conf.db" \
     --remote="punix:$ovs_rundir/db.sock" \
+    --remote=db:Open_vSwitch,Open_vSwitch,manager_options \
     --pidfile="$ovs_rundir/ovsdb-server.pid" \
     -vconsole:info -vsyslog:off -vfile:off
 await "$ovs_rundir/db.sock"
