@@ -153,7 +153,8 @@ fn core_config(flags: &Values, namespace: &str) -> Result<Config, SettingError> 
         }
     }
     let pod_nic_type = flags.pod_nic_type.as_str();
-    if !matches!(pod_nic_type, "veth-pair" | "internal-port") {
+    // Kubespray writes `veth_pair`.
+    if !matches!(pod_nic_type, "veth-pair" | "veth_pair" | "internal-port") {
         let problem = format!("`{pod_nic_type}` is not supported");
         return Err(invalid("--pod-nic-type", problem, "use veth-pair or internal-port"));
     }
@@ -235,7 +236,7 @@ fn core_config(flags: &Values, namespace: &str) -> Result<Config, SettingError> 
         bfd_detect_mult: bfd("--detect-mult", flags.detect_mult, 255)?,
         service_cluster_ip_range: service.to_string().into(),
         network_type: flags.network_type.as_str().into(),
-        pod_nic_type: flags.pod_nic_type.as_str().into(),
+        pod_nic_type: flags.pod_nic_type.replace('_', "-").into(),
         enable_lb: flags.enable_lb,
         cluster_load_balancers: [
             [

@@ -243,7 +243,7 @@ fn read(request: &CniRequest, pod: &PodView, as_before: Option<PortQos>) -> Resu
     let mut unsupported = Vec::new();
     let nic = match get("pod_nic_type") {
         Some("internal-port") => NicKind::Internal,
-        None | Some("veth-pair") => NicKind::Veth,
+        None | Some("veth-pair" | "veth_pair") => NicKind::Veth,
         // SR-IOV and vhost-user are selected by request fields, which are rejected. The annotation alone yields a
         // veth pair.
         Some(_) => {
