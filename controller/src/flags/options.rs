@@ -21,6 +21,8 @@ pub struct Options {
     /// What namespaces may use.
     pub isolation: Isolation,
     pub(crate) webhook: Option<Webhook>,
+    /// `--enable-external-vpc`.
+    pub(crate) external_vpcs: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -100,6 +102,7 @@ impl Flags {
             core: self.core_config(env)?,
             isolation: self.isolation()?,
             webhook: Webhook::read(env)?,
+            external_vpcs: self.values.enable_external_vpc,
         })
     }
 }

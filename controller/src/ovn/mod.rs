@@ -2,6 +2,7 @@
 
 pub mod chassis;
 pub(crate) mod copp;
+pub(crate) mod external_vpcs;
 pub mod gateway_probe;
 pub mod northbound;
 mod reconcile;

@@ -26,7 +26,7 @@ use crate::kube::events::Recorder;
 use crate::kube::leader_election::{self, Candidate, LeaderGuard};
 use crate::kube::watch::{Outlet, Watches};
 use crate::kube::writer::Writer;
-use crate::ovn::{chassis, copp, northbound};
+use crate::ovn::{chassis, copp, external_vpcs, northbound};
 use crate::questions::Questions;
 use crate::telemetry::metrics::{Metrics, Shared, Statuses};
 use crate::webhook::Probe;
@@ -74,7 +74,12 @@ pub async fn run_on(
     compile: Compile,
 ) -> Result<ExitCode, String> {
     let webhook = Webhook::read(|name| std::env::var(name).ok()).map_err(|error| error.to_string())?;
-    run_with_options(settings, Options { core: datapath.into(), isolation, webhook }, compile).await
+    run_with_options(
+        settings,
+        Options { core: datapath.into(), isolation, webhook, external_vpcs: false },
+        compile,
+    )
+    .await
 }
 
 /// Like [`run`], with all settings.
@@ -86,7 +91,7 @@ pub async fn run_with_options(
     options: Options,
     compile: Compile,
 ) -> Result<ExitCode, String> {
-    let Options { core: mut core_config, isolation, webhook } = options;
+    let Options { core: mut core_config, isolation, webhook, external_vpcs } = options;
     core_config.base = Arc::new(settings.core.clone());
     let config = load_config(settings.kubeconfig.as_deref()).await?;
     info!(api = %config.cluster_url, database = settings.nb_endpoints, "starting");
@@ -196,6 +201,15 @@ pub async fn run_with_options(
     tokio::spawn(
         stop.clone().run_until_cancelled_owned(copp::run(copp::options(&settings)?, authority.clone())),
     );
+    if external_vpcs && !settings.standby {
+        let mirror = external_vpcs::run(
+            external_vpcs::options(&settings)?,
+            api.clone(),
+            settings.core.cluster_router.clone(),
+            authority.clone(),
+        );
+        tokio::spawn(stop.clone().run_until_cancelled_owned(mirror));
+    }
     if !settings.standby {
         tokio::spawn(crate::kube::toleration::add(
             api.clone(),
