@@ -154,6 +154,11 @@ test-datapath test-ipvs test-ipsec test-evpn: test-%: $(LAB) tools
 # These roll back to releases whose OVN is that of Debian's stable suite.
 test-upgrade test-migrate: export WEIR_OVN := $(or $(OVN),stable)
 
+.PHONY: test-old-schemas
+test-migrate: test-old-schemas
+test-old-schemas:
+	@$(MAKE) --no-print-directory unit TEST_FLAGS='--run-ignored only an_old_ovn'
+
 test-ovn: $(LAB) tools
 	@$(MAKE) --no-print-directory unit OVN=stable TEST_FLAGS='northd:: costs:: kernel::restart::'
 	@WEIR_OVN=stable WEIR_NEXT_OVN='$(OVN)' $(NEXTEST) --profile lab --test lifecycle --no-capture ovn::

@@ -126,8 +126,17 @@ impl<'a> Member<'a> {
             self.current = Some(Instant::now());
         }
         let current = self.current.is_some_and(|at| at.elapsed() < CURRENT);
-        let it =
-            Situation { me, members: &view.members, own: &own, shared, failing, isolated, current, founded };
+        let it = Situation {
+            me,
+            members: &view.members,
+            own: &own,
+            shared,
+            failing,
+            isolated,
+            current,
+            founded,
+            always_raft: self.settings.always_raft,
+        };
         let version = shared.map_or("", |shared| &shared.version);
 
         let step = plan::step(&it);

@@ -33,6 +33,8 @@ pub(crate) struct Situation<'a> {
     pub(crate) current: bool,
     /// This member has started a new cluster, which is not yet recorded as the source.
     pub(crate) founded: bool,
+    /// A single member runs Raft too.
+    pub(crate) always_raft: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,7 +77,7 @@ pub(crate) fn step(it: &Situation<'_>) -> Step {
         };
     };
     if it.members.len() == 1 {
-        return single(it, shared);
+        return if it.always_raft { single_raft(it, shared) } else { single(it, shared) };
     }
     match &shared.source {
         Some(Source::Member(source)) if *source == it.me => match it.own.storage {
@@ -168,6 +170,22 @@ fn single(it: &Situation<'_>, shared: &Shared) -> Step {
             "this node lacks the valid copy ({source}); list a node that has it, or see \"Recovering\" in \
              docs/operations/high-availability.md"
         )),
+    }
+}
+
+/// Like [`single`], but it keeps a cluster of one server, and founds one from any other valid copy.
+fn single_raft(it: &Situation<'_>, shared: &Shared) -> Step {
+    let is_alone = it.own.storage.clustered().is_some_and(|own| match &shared.source {
+        Some(source) => *source == Source::Cluster(own.cluster.clone()) && shared.holders.iter().eq([&it.me]),
+        None => true,
+    });
+    if it.founded || (is_alone && !it.own.outdated) {
+        return Step::Serve;
+    }
+    match (single(it, shared), &it.own.storage) {
+        (Step::Serve, Storage::Standalone) if shared.source != Some(Source::Member(it.me)) => Step::Claim,
+        (Step::Serve, Storage::Standalone) | (Step::MakeStandalone, _) => Step::Found,
+        (step, _) => step,
     }
 }
 

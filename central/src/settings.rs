@@ -133,6 +133,9 @@ pub(crate) struct Settings {
     /// The southbound database that belongs to it
     #[arg(long, env = "OVN_EXTERNAL_SB", requires = "external_nb")]
     external_sb: Option<String>,
+    /// Run Raft even with one member, for tools that ask the servers for their cluster status
+    #[arg(long, env = "OVN_ALWAYS_RAFT", default_value_t = false, action = ArgAction::Set)]
+    pub(crate) always_raft: bool,
     /// Milliseconds without a heartbeat before a Raft election starts
     #[arg(long, env = "OVN_ELECTION_TIMER", default_value_t = 3000)]
     #[arg(value_parser = clap::value_parser!(u64).range(100..=600_000))]

@@ -23,6 +23,8 @@ ovn:
   # IP addresses of the nodes that run the databases, which must be labelled kube-ovn/role=master:
   # 1, 3 or 5 of one family. An IPv4 and an IPv6 address together stand for one node.
   members: []
+  # Run Raft even with one member, for tools that ask the servers for their cluster status.
+  alwaysRaft: false
   # Raft election timer in milliseconds.
   electionTimer: 3000
   northdThreads: 1

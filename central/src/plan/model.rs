@@ -150,6 +150,7 @@ impl Model {
             isolated: status.as_ref().is_some_and(|status| !status.has_leader()),
             current: status.as_ref().is_some_and(|status| is_current(&own, &shared, status)),
             founded: self.hosts[&me].founded,
+            always_raft: false,
         };
         match (step(&it), duty(&it, status.as_ref(), TIMER)) {
             (Step::Serve, Some(duty)) => self.perform(duty, status.as_ref()),

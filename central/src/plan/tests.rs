@@ -67,6 +67,7 @@ impl Case {
             isolated: false,
             current: false,
             founded: false,
+            always_raft: false,
         }
     }
 }

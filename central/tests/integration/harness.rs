@@ -32,6 +32,13 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Lists these hosts as members and starts them.
     pub(crate) fn new(members: &[u8]) -> Self {
+        let mut cluster = Self::stopped(members);
+        members.iter().for_each(|host| cluster.start(*host));
+        cluster
+    }
+
+    /// Only lists them.
+    pub(crate) fn stopped(members: &[u8]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let root = Root::from_env().unwrap();
         let tools = ["ovsdb-tool", "ovsdb-client", "ovn-northd", "ovn-nbctl", "ovn-sbctl", "ovs-appctl"];
@@ -63,10 +70,8 @@ impl Cluster {
 
         let network = format!("127.{}.{}", server.port() >> 8, server.port() & 255);
         let environment = vec![("OVN_PKGDATADIR", root.file("usr/share/ovn").unwrap().display().to_string())];
-        let mut cluster =
-            Self { folder, network, api, running: BTreeMap::new(), environment, _runtime: runtime };
+        let cluster = Self { folder, network, api, running: BTreeMap::new(), environment, _runtime: runtime };
         cluster.list(members);
-        members.iter().for_each(|host| cluster.start(*host));
         cluster
     }
 

@@ -215,3 +215,87 @@ fn a_damaged_standalone_file_is_never_served_empty() {
     cluster.healthy(&[1]);
     assert_eq!(uuid(&cluster, 1, "kept"), switch);
 }
+
+#[test]
+fn one_member_runs_raft_on_request_and_keeps_its_data() {
+    let mut cluster = Cluster::new(&[1]);
+    cluster.healthy(&[1]);
+    let switch = add_switch(&cluster, 1, "kept");
+    let restart = |cluster: &mut Cluster| {
+        cluster.kill(1);
+        cluster.start(1);
+        cluster.healthy(&[1]);
+    };
+    let cluster_of_one = |cluster: &Cluster| {
+        cluster.until(|| {
+            let sizes = [cluster.servers(1, "nb")?.len(), cluster.servers(1, "sb")?.len()];
+            let source = cluster.annotation("ovn.kubernetes.io/nb-source");
+            source
+                .filter(|source| sizes == [1, 1] && !source.starts_with("member"))
+                .ok_or(format!("{sizes:?}"))
+        })
+    };
+    cluster.environment.push(("OVN_ALWAYS_RAFT", "true".into()));
+    restart(&mut cluster);
+    let id = cluster_of_one(&cluster);
+    restart(&mut cluster);
+    assert_eq!(cluster_of_one(&cluster), id);
+
+    cluster.list(&[1, 2, 3]);
+    [2, 3].into_iter().for_each(|host| cluster.start(host));
+    cluster.healthy(&[1, 2, 3]);
+    [2, 3].into_iter().for_each(|host| cluster.kill(host));
+    cluster.list(&[1]);
+    cluster_of_one(&cluster);
+
+    cluster.environment.pop();
+    restart(&mut cluster);
+    cluster.until(|| cluster.servers(1, "nb").err().ok_or("still clustered".into()));
+    assert_eq!(uuid(&cluster, 1, "kept"), switch);
+}
+
+/// Debian 12 has OVN 23.03, whose ACLs have no tiers yet, like those of Kube-OVN 1.12.
+#[test]
+#[ignore = "downloads a package; `make test-migrate` runs it"]
+fn the_raft_files_of_an_old_ovn_are_converted() {
+    let package = tempfile::tempdir().unwrap();
+    let unpack = "apt-get update -qq; apt-get download -qq ovn-central; dpkg -x ./*.deb .";
+    text(std::process::Command::new("sh").args(["-ec", unpack]).current_dir(&package).output().unwrap())
+        .unwrap();
+    let northbound = r#"["OVN_Northbound", {"op": "insert", "table": "NB_Global", "row": {}},
+        {"op": "insert", "table": "ACL", "uuid-name": "acl",
+         "row": {"direction": "to-lport", "priority": 2000, "match": "ip4", "action": "drop"}},
+        {"op": "insert", "table": "Logical_Switch", "row": {"name": "kept", "acls": ["named-uuid", "acl"]}}]"#;
+    let southbound = r#"["OVN_Southbound", {"op": "insert", "table": "SB_Global", "row": {}},
+        {"op": "insert", "table": "Encap", "uuid-name": "encap", "row": {"type": "geneve", "ip": "192.0.2.1"}},
+        {"op": "insert", "table": "Chassis", "row": {"name": "kept", "encaps": ["named-uuid", "encap"]}}]"#;
+    for raft in [false, true] {
+        let mut cluster = Cluster::stopped(&[1]);
+        fs::create_dir(cluster.path(1, "")).unwrap();
+        let run = |cluster: &Cluster, program, arguments: &[&str]| {
+            text(
+                cluster
+                    .command(1, program)
+                    .current_dir(cluster.path(1, ""))
+                    .args(arguments)
+                    .output()
+                    .unwrap(),
+            )
+            .unwrap()
+        };
+        for (name, port, rows) in [("nb", 6643, northbound), ("sb", 6644, southbound)] {
+            let schema = format!("{}/usr/share/ovn/ovn-{name}.ovsschema", package.path().display());
+            let address = format!("tcp:[{}]:{port}", cluster.address(1));
+            run(&cluster, "ovsdb-tool", &["create", name, &schema]);
+            run(&cluster, "ovsdb-tool", &["transact", name, rows]);
+            run(&cluster, "ovsdb-tool", &["create-cluster", &format!("ovn{name}_db.db"), name, &address]);
+        }
+        cluster.environment.push(("OVN_ALWAYS_RAFT", raft.to_string()));
+        cluster.start(1);
+        cluster.healthy(&[1]);
+        assert_eq!(cluster.servers(1, "nb").is_ok(), raft);
+        assert_eq!(cluster.nbctl(1, &["--bare", "--columns=match,tier", "list", "ACL"]).unwrap(), "ip4\n0");
+        assert!(run(&cluster, "ovn-sbctl", &["show"]).contains("192.0.2.1"));
+        assert!(run(&cluster, "ovn-sbctl", &["lflow-list", "kept"]).contains("(ip4)"));
+    }
+}

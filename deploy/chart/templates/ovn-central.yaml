@@ -169,6 +169,10 @@ spec:
             - {name: ENABLE_SSL, value: {{ quote .Values.tls.enabled }}}
             - {name: OVN_NORTHD_N_THREADS, value: {{ quote .Values.ovn.northdThreads }}}
             - {name: OVN_ELECTION_TIMER, value: {{ quote .Values.ovn.electionTimer }}}
+            {{- if .Values.ovn.alwaysRaft }}
+            {{- if $single }}{{ fail "ovn.alwaysRaft does not work with ovn.volume or ovn.external" }}{{ end }}
+            - {name: OVN_ALWAYS_RAFT, value: "true"}
+            {{- end }}
             - {name: WEIR_LOG, value: {{ quote .Values.logLevel }}}
             {{- include "weir.nodeCertificatesEnv" . | nindent 12 }}
             {{- if $external }}
