@@ -20,9 +20,11 @@ logLevel: info
 logFormat: ""
 
 ovn:
-  # IP addresses of the nodes that run the databases, which must be labelled kube-ovn/role=master:
+  # IP addresses of the nodes that run the databases, which must have nodeLabel:
   # 1, 3 or 5 of one family. An IPv4 and an IPv6 address together stand for one node.
   members: []
+  # The label that exactly those nodes have. Its value may be empty.
+  nodeLabel: {key: kube-ovn/role, value: master}
   # Run Raft even with one member, for tools that ask the servers for their cluster status.
   alwaysRaft: false
   # Raft election timer in milliseconds.

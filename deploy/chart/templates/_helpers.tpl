@@ -149,3 +149,12 @@ imagePullSecrets:
 - "--non-primary-cni-mode=true"
 {{- end }}
 {{- end }}
+
+{{/* The label of the nodes that run the databases. */}}
+{{- define "weir.memberKey" -}}
+{{ with .Values.ovn.nodeLabel }}{{ .key }}{{ else }}kube-ovn/role{{ end }}
+{{- end }}
+
+{{- define "weir.memberValue" -}}
+{{ with .Values.ovn.nodeLabel }}{{ .value }}{{ else }}master{{ end }}
+{{- end }}

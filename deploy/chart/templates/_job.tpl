@@ -64,7 +64,7 @@ spec:
       affinity:
         nodeAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
-            - {weight: 100, preference: {matchExpressions: [{key: kube-ovn/role, operator: In, values: [master]}]}}
+            - {weight: 100, preference: {matchExpressions: [{key: {{ include "weir.memberKey" .root }}, operator: In, values: [{{ include "weir.memberValue" .root | quote }}]}]}}
       # Any node but an unreachable one.
       tolerations:
         - {effect: NoSchedule, operator: Exists}

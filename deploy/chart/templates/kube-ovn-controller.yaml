@@ -160,7 +160,7 @@ spec:
         {{- $fits := le (int (or .Values.controller.replicas 0)) (int (include "weir.memberCount" .)) }}
         {{- if and (include "weir.nodeCertificates" .) $fits (not .Values.controller.anyNode) }}
         # Root on its node can read its key.
-        kube-ovn/role: master
+        {{ include "weir.memberKey" $ }}: {{ include "weir.memberValue" $ | quote }}
         {{- end }}
       tolerations: {{ toJson .Values.controller.tolerations }}
       {{- include "weir.pullSecrets" . | nindent 6 }}
@@ -170,7 +170,7 @@ spec:
             - weight: 100
               preference:
                 matchExpressions:
-                  - {key: kube-ovn/role, operator: In, values: [master]}
+                  - {key: {{ include "weir.memberKey" $ }}, operator: In, values: [{{ include "weir.memberValue" $ | quote }}]}
         # Host network ports allow only one replica per node.
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:

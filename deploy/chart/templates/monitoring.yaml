@@ -96,7 +96,7 @@ spec:
       {{- else }}
       hostNetwork: true
       serviceAccountName: weir-monitor
-      nodeSelector: {kubernetes.io/os: linux, kube-ovn/role: master}
+      nodeSelector: {kubernetes.io/os: linux, {{ include "weir.memberKey" $ }}: {{ include "weir.memberValue" $ | quote }}}
       tolerations: {{ toJson $.Values.central.tolerations }}
       {{- end }}
       {{- include "weir.pullSecrets" $ | nindent 6 }}

@@ -92,9 +92,9 @@ spec:
         (!variables.pod || object.metadata.?labels == oldObject.metadata.?labels)
       reason: Forbidden
       message: kube-ovn-cni may not change a spec, an owner or its pod's labels
-    - expression: object.metadata.?labels[?'kube-ovn/role'] == oldObject.metadata.?labels[?'kube-ovn/role']
+    - expression: object.metadata.?labels[?'{{ include "weir.memberKey" $ }}'] == oldObject.metadata.?labels[?'{{ include "weir.memberKey" $ }}']
       reason: Forbidden
-      message: a node may not change its label kube-ovn/role; use kubectl
+      message: a node may not change its label {{ include "weir.memberKey" $ }}; use kubectl
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -144,7 +144,7 @@ spec:
       nodeSelector:
         kubernetes.io/os: linux
         {{- if not $external }}
-        kube-ovn/role: master
+        {{ include "weir.memberKey" $ }}: {{ include "weir.memberValue" $ | quote }}
         {{- end }}
       tolerations: {{ if $single }}{{ include "weir.movingTolerations" . }}{{ else }}{{ toJson .Values.central.tolerations }}{{ end }}
       {{- include "weir.pullSecrets" . | nindent 6 }}

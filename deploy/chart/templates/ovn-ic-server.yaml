@@ -28,7 +28,7 @@ spec:
       automountServiceAccountToken: false
       nodeSelector:
         kubernetes.io/os: linux
-        kube-ovn/role: master
+        {{ include "weir.memberKey" $ }}: {{ include "weir.memberValue" $ | quote }}
       tolerations: {{ include "weir.movingTolerations" $ }}
       {{- include "weir.pullSecrets" $ | nindent 6 }}
       containers:
