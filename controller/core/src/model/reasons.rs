@@ -91,6 +91,8 @@ pub const OWN_REASONS: &[&str] = &[
     // A LoadBalancer Service has no address, or nothing serves the address.
     "LoadBalancerNotAllocated",
     "LoadBalancerNotAnnounced",
+    // A Service with a sharing key cannot have another's address.
+    "LoadBalancerNotShared",
     // A TenantNetworkClass does not allow a network.
     "NotAllowed",
     "QuotaExceeded",

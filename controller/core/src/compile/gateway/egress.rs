@@ -75,6 +75,11 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcEgressGateway, f
     let observed = &spec.observability;
     let notes = [
         (spec.bfd.enabled, NO_BFD),
+        (
+            spec.added.external_network_mode.as_ref().is_some_and(|mode| !mode.is_empty())
+                && !spec.added.uses_primary_network(),
+            "externalNetworkMode has no effect unless it is PrimaryCNI",
+        ),
         (!bgp && !spec.evpn_conf.is_empty(), "evpnConf has no effect without bgpConf"),
         (is_tunnelled(spec) && spec.policies.iter().any(|it| it.snat), "snat has no effect with evpnConf"),
         (
