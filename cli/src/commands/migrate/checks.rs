@@ -9,8 +9,9 @@ use super::flags::Flags;
 use super::installation::Installation;
 use super::object::{
     abridged, app, container, describe, env, find, host_path, id, is_ready, is_workload, items, kind, name,
-    node_of, text,
+    node_of, qualified, text,
 };
+use super::values::MEMBER_LABEL;
 
 /// Something in use that Weir does not serve. `--allow NAME` accepts it.
 #[derive(Debug, Serialize)]
@@ -59,13 +60,18 @@ const PATCHED: &str = "needs Kube-OVN's patched OVN; stock OVN ignores it";
 const LB_PODS: &str = "the nodes take over from the lb-svc pods, which ends their connections; unless the nodes \
     have addresses in those Subnets, set spec.loadBalancer.interface in each after the migration";
 
+const EXTERNAL_VPC: &str =
+    "Weir does not serve Subnets on another system's router; move their pods to another Vpc";
+const LAN_IP: &str = "the gateway's pod cannot have its subnet's gateway address; set a free address as lanIp, \
+    and route the subnet to it";
+
 const FLAGS: [(&str, &str); 6] = [
     ("cert-manager-ipsec-cert", "not served: the Secret ovn-ipsec-ca needs the CA's key as `cakey`"),
     (
         "enable-dns-name-resolver",
         "pods must look up the names in policies again; their connections end meanwhile",
     ),
-    ("enable-external-vpc", FEATURE),
+    ("pod-default-fip-type", "not served: new pods get no floating IP; create IptablesFIPRules for them"),
     ("enable-lb-svc", LB_PODS),
     ("node-local-dns-ip", PATCHED),
     ("skip-conntrack-dst-cidrs", PATCHED),
@@ -108,8 +114,12 @@ pub(super) fn unsupported(found: &Installation) -> Vec<Unsupported> {
     let mut add =
         |name, consequence, object| all.entry(name).or_insert((consequence, Vec::new())).1.push(object);
 
-    for object in &found.resources {
-        let qualified = qualified(kind(object), &object["metadata"]);
+    // A Configuration holds the settings of Harvester's operator, which `managed` reports.
+    for object in found.resources.iter().filter(|object| kind(object) != "Configuration") {
+        let qualified = qualified(object);
+        if let Some((name, consequence)) = refused_reference(found, object) {
+            add(name, consequence, qualified.clone());
+        }
         if !SERVED_KINDS.contains(&kind(object)) {
             add(kind(object), KIND, qualified);
         } else if RESTARTED.contains(&kind(object)) {
@@ -127,7 +137,7 @@ pub(super) fn unsupported(found: &Installation) -> Vec<Unsupported> {
     }
     for workload in [&found.controller, &found.agent] {
         let flags = Flags::of(container(workload));
-        for (flag, consequence) in FLAGS.into_iter().filter(|(flag, _)| flags.is_on(flag)) {
+        for (flag, consequence) in FLAGS.into_iter().filter(|(flag, _)| is_used(found, &flags, flag)) {
             add(flag, consequence, id(workload));
         }
     }
@@ -154,7 +164,7 @@ pub(super) fn unsupported(found: &Installation) -> Vec<Unsupported> {
     }
     if !found.version().is_some_and(is_supported_version) {
         let image = text(container(&found.controller), "/image");
-        add("version", "the image tag is not that of Kube-OVN 1.14 to 1.16", image.to_owned());
+        add("version", "the image tag is not that of Kube-OVN 1.12 to 1.16", image.to_owned());
     }
     let entry = |(name, (consequence, objects)): (&str, (&str, _))| Unsupported {
         name: name.to_owned(),
@@ -164,21 +174,50 @@ pub(super) fn unsupported(found: &Installation) -> Vec<Unsupported> {
     all.into_iter().map(entry).collect()
 }
 
-fn qualified(kind: &str, metadata: &Value) -> String {
-    match metadata["namespace"].as_str() {
-        Some(namespace) => format!("{kind}/{namespace}/{}", text(metadata, "/name")),
-        None => format!("{kind}/{}", text(metadata, "/name")),
+/// Whether anything depends on one of [`FLAGS`].
+fn is_used(found: &Installation, flags: &Flags, flag: &str) -> bool {
+    flags.is_on(flag)
+        && match flag {
+            "cert-manager-ipsec-cert" => flags.is_on("enable-ovn-ipsec"),
+            "enable-dns-name-resolver" => found.resources.iter().any(|it| kind(it) == "DNSNameResolver"),
+            "enable-lb-svc" => found.all_workloads.iter().any(|it| name(it).starts_with("lb-svc-")),
+            _ => true,
+        }
+}
+
+/// The name and consequence of a reference that Kube-OVN accepts and Weir refuses.
+fn refused_reference(found: &Installation, object: &Value) -> Option<(&'static str, &'static str)> {
+    let target = |kind: &str, pointer| find(&found.resources, &format!("{kind}/{}", text(object, pointer)));
+    match kind(object) {
+        "Subnet" => {
+            let labels = &target("Vpc", "/spec/vpc")?["metadata"]["labels"];
+            (labels[crds::keys::VPC_EXTERNAL_LABEL] == "true")
+                .then_some(("enable-external-vpc", EXTERNAL_VPC))
+        }
+        "VpcNatGateway" => {
+            let mut gateways = text(target("Subnet", "/spec/subnet")?, "/spec/gateway").split_terminator(',');
+            let is_own = |gateway| text(object, "/spec/lanIp").split(',').any(|ip| ip.trim() == gateway);
+            gateways.any(is_own).then_some(("lanIp", LAN_IP))
+        }
+        _ => None,
     }
 }
 
 fn is_supported_version(tag: &str) -> bool {
     let mut numbers = tag.trim_start_matches('v').split('.');
-    numbers.next() == Some("1") && matches!(numbers.next(), Some("14" | "15" | "16"))
+    numbers.next() == Some("1") && matches!(numbers.next(), Some("12" | "13" | "14" | "15" | "16"))
 }
 
 /// What would make the switch fail. There is no override.
 pub(super) fn problems(found: &Installation, derived: &Value, values: &Value) -> Vec<String> {
+    [state_problems(found, values), manifest_problems(found, derived, values)].concat()
+}
+
+/// Those that only a running cluster shows.
+fn state_problems(found: &Installation, values: &Value) -> Vec<String> {
     let mut problems = Vec::new();
+    let key = values["ovn"]["nodeLabel"]["key"].as_str().unwrap_or(MEMBER_LABEL.0);
+    let value = values["ovn"]["nodeLabel"]["value"].as_str().unwrap_or(MEMBER_LABEL.1);
     for workload in found.workloads() {
         let unready: Vec<_> = found.pods(workload).filter(|pod| !is_ready(pod)).map(describe).collect();
         if app(workload).is_empty() {
@@ -193,16 +232,22 @@ pub(super) fn problems(found: &Installation, derived: &Value, values: &Value) ->
         problems.push(format!("ovn-central does not run on each of its members, {}", members.join(", ")));
     }
     for node in found.of_kind("Node") {
-        let (labelled, node) = (node["metadata"]["labels"]["kube-ovn/role"] == "master", name(node));
+        let (labelled, node) = (node["metadata"]["labels"][key] == value, name(node));
         let (state, label) = match (nodes.iter().any(|member| member == node), labelled) {
-            (true, false) => ("holds the databases but is not", "=master"),
-            (false, true) => ("does not hold the databases but is", "-"),
+            (true, false) => ("holds the databases but is not", format!("{key}={value}")),
+            (false, true) => ("does not hold the databases but is", format!("{key}-")),
             _ => continue,
         };
         problems.push(format!(
-            "node {node} {state} labelled for ovn-central; run `kubectl label node {node} kube-ovn/role{label}`"
+            "node {node} {state} labelled for ovn-central; run `kubectl label node {node} {label}`, or set ovn.nodeLabel"
         ));
     }
+    problems
+}
+
+/// Those that the manifests show.
+pub(super) fn manifest_problems(found: &Installation, derived: &Value, values: &Value) -> Vec<String> {
+    let mut problems = Vec::new();
     if host_path(&found.central, "/etc/ovn").is_none() {
         problems
             .push("ovn-central does not keep its databases in a hostPath volume, as Weir does".to_owned());

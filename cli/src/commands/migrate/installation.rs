@@ -1,11 +1,14 @@
 //! The Kube-OVN installation as found in the cluster.
 
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+
 use anyhow::{Context, Result, ensure};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::api::Api;
-use super::object::{app, container, env, find, is_ready, items, kind, name, text, words};
+use super::object::{app, container, env, find, is_ready, items, kind, name, pod_spec, text, words};
 
 pub(super) const CENTRAL: &str = "Deployment/ovn-central";
 pub(super) const CONTROLLER: &str = "Deployment/kube-ovn-controller";
@@ -27,6 +30,10 @@ pub(super) struct Installation {
     pub(super) objects: Vec<Value>,
     /// All objects of kubeovn.io.
     pub(super) resources: Vec<Value>,
+    /// The Deployments, DaemonSets, StatefulSets and CronJobs of all namespaces.
+    pub(super) all_workloads: Vec<Value>,
+    /// The addresses that are connected to the databases.
+    pub(super) database_peers: BTreeSet<IpAddr>,
     /// The Secrets or ConfigMaps in which Helm keeps the release.
     pub(super) release_records: Vec<Value>,
     pub(super) serves_admission_policies: bool,
@@ -56,6 +63,10 @@ impl Installation {
         let kinds: Vec<_> = definitions.iter().map(name).collect();
         found.resources = api.cluster.export(&[&kinds.join(","), "--all-namespaces"])?;
         found.objects.extend(definitions);
+        found.all_workloads = api.cluster.export(&[
+            "deployments.apps,daemonsets.apps,statefulsets.apps,cronjobs.batch",
+            "--all-namespaces",
+        ])?;
         found.serves_admission_policies = api.serves_admission_policies()?;
         if let Some((release, namespace)) = found.release() {
             let selector = format!("--selector=owner=helm,name={release}");
@@ -77,6 +88,42 @@ impl Installation {
         Ok(())
     }
 
+    /// Asks each member for its clients, since most name the databases only in a configuration file.
+    pub(super) fn read_database_peers(&mut self, api: &Api) -> Result<()> {
+        let program = ["ss", "-Htn", "state", "established", "( sport = :6641 or sport = :6642 )"];
+        let mut peers = BTreeSet::new();
+        for pod in self.pods(&self.central).filter(|pod| is_ready(pod)) {
+            let sockets = String::from_utf8(api.exec(name(pod), "ovn-central", &program)?)?;
+            let ends =
+                sockets.lines().filter_map(|line| line.split_whitespace().last()?.parse::<SocketAddr>().ok());
+            peers.extend(ends.map(|end| end.ip().to_canonical()));
+        }
+        self.database_peers = peers;
+        Ok(())
+    }
+
+    /// The key and value of the label by which `ovn-central` selects its nodes.
+    pub(super) fn member_label(&self) -> Option<(&str, &str)> {
+        let spec = pod_spec(&self.central);
+        let selector = spec["nodeSelector"].as_object().into_iter().flatten();
+        let selected = selector.filter_map(|(key, value)| Some((key.as_str(), value.as_str()?)));
+        let affinity = &spec["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
+        let terms =
+            items(&affinity["nodeSelectorTerms"]).iter().flat_map(|term| items(&term["matchExpressions"]));
+        let required = terms.filter_map(|term| {
+            let key = text(term, "/key");
+            let on_node = || self.of_kind("Node").find_map(|node| node["metadata"]["labels"][key].as_str());
+            match (text(term, "/operator"), items(&term["values"])) {
+                ("In", [value]) => Some((key, value.as_str()?)),
+                ("Exists", _) => Some((key, on_node().unwrap_or_default())),
+                _ => None,
+            }
+        });
+        selected
+            .chain(required)
+            .find(|(key, _)| !["kubernetes.io/os", "kubernetes.io/arch"].iter().any(|it| key.ends_with(it)))
+    }
+
     /// Finds the four workloads.
     pub(super) fn of(objects: Vec<Value>) -> Result<Self> {
         let workload = |id| find(&objects, id).cloned().with_context(|| format!("{id} does not exist"));
@@ -92,6 +139,8 @@ impl Installation {
             agent: workload(AGENT)?,
             objects,
             resources: Vec::new(),
+            all_workloads: Vec::new(),
+            database_peers: BTreeSet::new(),
             release_records: Vec::new(),
             serves_admission_policies: true,
             userspace: false,

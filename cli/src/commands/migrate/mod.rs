@@ -8,13 +8,17 @@ mod backup;
 mod chain;
 mod checks;
 mod database;
+mod dependents;
 mod flags;
 mod helper;
 mod installation;
 mod object;
 mod plan;
+#[cfg(test)]
+mod platform_tests;
 mod ports;
 mod preview;
+mod rendered;
 mod report;
 mod rows;
 mod steps;
@@ -82,6 +86,9 @@ pub(crate) struct Options {
     /// Only read objects: create no pod, and skip the northbound changes and the dry run
     #[arg(long, conflicts_with_all = ["apply", "rollback"])]
     no_preview: bool,
+    /// Only print the chart values for these rendered manifests of Kube-OVN, without a cluster; repeatable, - is standard input
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["apply", "rollback", "allow", "no_preview"])]
+    from_manifests: Vec<PathBuf>,
     /// Print the report as JSON
     #[arg(long)]
     json: bool,
@@ -109,7 +116,9 @@ impl Options {
 pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
     let api = Api { cluster, timeout: Duration::from_secs(options.timeout.into()) };
     let begun = options.backup_dir.join(STATE).exists();
-    if options.rollback {
+    if !options.from_manifests.is_empty() {
+        rendered::run(options, cluster.namespace())?;
+    } else if options.rollback {
         let folder = options.backup_dir.display();
         ensure!(begun, "{folder} holds no migration; set --backup-dir to the directory that --apply used");
         roll_back(&api, options, &Backup::open(&options.backup_dir)?)?;
@@ -135,13 +144,21 @@ fn inspect(api: &Api, options: &Options) -> Result<(Installation, Plan)> {
         bail!("a migration is in progress; continue with --apply or --rollback, and --backup-dir {folder}");
     }
     let mut found = Installation::read(api)?;
+    let mut warnings = values::warnings(&found);
+    warnings.extend(dependents::warnings(&found));
     if !options.no_preview {
         found.read_datapath(api)?;
+        if let Err(error) = found.read_database_peers(api) {
+            warnings.push(format!(
+                "failed to list the databases' clients; pods among them need ovn.clientNamespaces: {error:#}"
+            ));
+        }
     }
     let mut derived = values::derive(&found)?;
     let values = options.overridden(&derived)?;
     let mut problems = checks::problems(&found, &derived, &values);
     let mut unsupported = checks::unsupported(&found);
+    unsupported.extend(dependents::unsupported(&found, &values));
     let mut plan = Plan::new(&found, values, api.cluster.namespace(), &options.release)?;
     if found.release().is_some() && plan.release_records.is_empty() {
         unsupported.push(Unsupported {
@@ -189,7 +206,7 @@ fn inspect(api: &Api, options: &Options) -> Result<(Installation, Plan)> {
         unsupported,
         refused: names.into_iter().filter(|name| !options.allow.contains(name)).collect(),
         problems,
-        warnings: values::warnings(&found),
+        warnings,
         northbound,
         objects: plan.changes(),
         values: plan.values.clone(),

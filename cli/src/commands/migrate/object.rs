@@ -24,6 +24,18 @@ pub(super) fn id(object: &Value) -> String {
     format!("{}/{}", kind(object), name(object))
 }
 
+pub(super) fn namespace(object: &Value) -> &str {
+    text(object, "/metadata/namespace")
+}
+
+/// `Kind/namespace/name`, or [`id`] without a namespace.
+pub(super) fn qualified(object: &Value) -> String {
+    match namespace(object) {
+        "" => id(object),
+        namespace => format!("{}/{namespace}/{}", kind(object), name(object)),
+    }
+}
+
 pub(super) fn find<'a>(objects: &'a [Value], wanted: &str) -> Option<&'a Value> {
     objects.iter().find(|object| wanted.split_once('/') == Some((kind(object), name(object))))
 }
@@ -37,6 +49,7 @@ pub(super) fn is_deleted(object: &Value) -> bool {
 }
 
 pub(super) fn pod_spec(object: &Value) -> &Value {
+    let object = object.pointer("/spec/jobTemplate").unwrap_or(object);
     object.pointer("/spec/template/spec").unwrap_or(&object["spec"])
 }
 

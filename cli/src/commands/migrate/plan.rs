@@ -10,7 +10,7 @@ use super::installation::{Installation, LEASE};
 use super::object::{find, id, kind};
 
 /// Kube-OVN's components that carry no traffic. The webhook's registration goes before its server.
-const LEFTOVERS: [&str; 8] = [
+pub(super) const LEFTOVERS: [&str; 8] = [
     "ValidatingWebhookConfiguration/kube-ovn-webhook",
     "Deployment/kube-ovn-webhook",
     "Service/kube-ovn-webhook",

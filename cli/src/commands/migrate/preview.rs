@@ -124,7 +124,11 @@ fn query(api: &Api, found: &Installation, plan: &Plan) -> Result<Preview> {
         let file = format!("/usr/share/ovn/ovn-{}.ovsschema", database.short);
         let new = serde_json::from_slice(&api.exec(POD, CONTAINER, &["cat", &file])?)?;
         let running = database::schema(api, found.database_pod()?, database)?;
-        let unknown = compare_schemas(&running, &new, plan.member_nodes.len() > 1);
+        let unknown = compare_schemas(
+            &running,
+            &new,
+            plan.member_nodes.len() > 1 || plan.values["ovn"]["alwaysRaft"] == true,
+        );
         preview.unknown_columns.extend(unknown.map_err(|problem| anyhow!(problem))?);
     }
     Ok(preview)

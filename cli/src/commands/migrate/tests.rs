@@ -15,7 +15,7 @@ use super::{checks, database, preview, values};
 const STAND_INS: &str = include_str!("../../../../tests/e2e/lifecycle/migrate/kube-ovn.yaml");
 
 /// A healthy installation on one node, after replacing text in its manifests.
-fn installation(edits: &[(&str, &str)]) -> Installation {
+pub(super) fn installation(edits: &[(&str, &str)]) -> Installation {
     let defaults = [("@MEMBERS@", "192.0.2.1"), ("@REPLICAS@", "1"), ("@SSL@", "true")];
     let yaml =
         edits.iter().chain(&defaults).fold(STAND_INS.to_owned(), |yaml, (from, to)| yaml.replace(from, to));
@@ -96,7 +96,8 @@ fn weir_is_not_mistaken_for_kube_ovn() {
 #[rstest]
 #[case("kubeovn/kube-ovn:v1.14.0", true)]
 #[case("kubeovn/kube-ovn:v1.15.3-arm", true)]
-#[case("kubeovn/kube-ovn:v1.13.15", false)]
+#[case("kubeovn/kube-ovn:v1.12.21", true)]
+#[case("kubeovn/kube-ovn:v1.11.15", false)]
 #[case("kubeovn/kube-ovn:v1.17.0", false)]
 #[case("registry:1.14/kube-ovn", false)]
 fn versions(#[case] image: &str, #[case] supported: bool) {
@@ -106,7 +107,11 @@ fn versions(#[case] image: &str, #[case] supported: bool) {
 }
 
 #[rstest]
-#[case("--enable-ovn-ipsec=false", "--cert-manager-ipsec-cert", "cert-manager-ipsec-cert")]
+#[case(
+    "--enable-ovn-ipsec=false",
+    "--enable-ovn-ipsec\n              - --cert-manager-ipsec-cert",
+    "cert-manager-ipsec-cert"
+)]
 #[case("--node-local-dns-ip=", "--node-local-dns-ip=169.254.20.10", "node-local-dns-ip")]
 #[case(r#"HW_OFFLOAD, value: "false""#, r#"HW_OFFLOAD, value: "true""#, "hardware-offload")]
 #[case("{name: kube-ovn-pinger}", "{name: kube-ovn-speaker}", "kube-ovn-speaker")]
@@ -374,4 +379,18 @@ fn a_truncated_backup_is_rejected() {
     let file = b"OVSDB JSON 3 aa\n{}\nOVSDB JSON 8 bb\n{\"T\":1}\n";
     database::check_backup(file).unwrap();
     assert!((0..file.len()).all(|length| database::check_backup(&file[..length]).is_err()));
+}
+
+#[rstest]
+#[case("enable-lb-svc", json!({"kind": "Deployment", "metadata": {"name": "lb-svc-web"}}))]
+#[case("enable-dns-name-resolver", json!({"kind": "DNSNameResolver", "metadata": {"name": "a"}}))]
+#[case("enable-external-vpc", json!({"kind": "Subnet", "metadata": {"name": "a"}, "spec": {"vpc": "neutron-1"}}))]
+fn a_flag_counts_only_if_something_uses_it(#[case] flag: &str, #[case] user: Value) {
+    let mut found = installation(&[("--enable-lb-svc=false", &format!("--{flag}=true"))]);
+    let labels = json!({crds::keys::VPC_EXTERNAL_LABEL: "true"});
+    found.resources.push(json!({"kind": "Vpc", "metadata": {"name": "neutron-1", "labels": labels}}));
+    assert!(unsupported(&found).is_empty());
+    let list = if user["kind"] == "Deployment" { &mut found.all_workloads } else { &mut found.resources };
+    list.push(user);
+    assert_eq!(unsupported(&found), [flag]);
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
+use super::dependents;
 use super::flags::Flags;
 use super::installation::Installation;
 use super::object::{container, env, find, host_path, items, pod_spec, text, volume};
@@ -12,12 +13,22 @@ use super::object::{container, env, find, host_path, items, pod_spec, text, volu
 /// The agent's default `--cni-conf-name`.
 pub(super) const CNI_CONFIGURATION: &str = "01-kube-ovn.conflist";
 
-/// Flags that name Kube-OVN's image or its log directory, which Weir's pods do not mount.
-const DROPPED_FLAGS: [&str; 6] =
-    ["image", "logtostderr", "alsologtostderr", "log_dir", "log_file", "log_file_max_size"];
+/// A flag that only old releases have, and those that name Kube-OVN's image or a log directory that Weir does not mount.
+const DROPPED_FLAGS: [&str; 7] = [
+    "pod-default-fip-type",
+    "image",
+    "logtostderr",
+    "alsologtostderr",
+    "log_dir",
+    "log_file",
+    "log_file_max_size",
+];
 
 /// Variables that Weir's `ovs-ovn` reads too.
 const OVS_VARIABLES: [&str; 3] = ["HW_OFFLOAD", "OVN_REMOTE_PROBE_INTERVAL", "OVN_REMOTE_OPENFLOW_INTERVAL"];
+
+/// The chart's default `ovn.nodeLabel`.
+pub(super) const MEMBER_LABEL: (&str, &str) = ("kube-ovn/role", "master");
 
 const ENFORCEMENT: &str = "np-enforcement";
 
@@ -65,6 +76,8 @@ pub(super) fn derive(found: &Installation) -> Result<Value> {
     }
     let variable = |name| Some(json!({"name": name, "value": env(&found.ovs, name)?}));
     let secret = volume(&found.central, "/run/tls").map(|volume| &volume["secret"]["secretName"]);
+    let label = found.member_label().filter(|label| *label != MEMBER_LABEL);
+    let probe_interval = env(&found.central, "PROBE_INTERVAL");
     let mut values = json!({
         "image": {"pullSecrets": pull_secrets(found)},
         "apiServer": {
@@ -73,6 +86,8 @@ pub(super) fn derive(found: &Installation) -> Result<Value> {
         },
         "ovn": {
             "members": found.members(),
+            "nodeLabel": label.map(|(key, value)| json!({"key": key, "value": value})),
+            "alwaysRaft": dependents::need_raft(found).then_some(true),
             "northdThreads": number("OVN_NORTHD_N_THREADS", env(&found.central, "OVN_NORTHD_N_THREADS"))?,
         },
         "tls": {"enabled": found.tls(), "secretName": secret},
@@ -96,6 +111,7 @@ pub(super) fn derive(found: &Installation) -> Result<Value> {
         "central": {
             "resources": container(&found.central)["resources"],
             "tolerations": pod_spec(&found.central)["tolerations"],
+            "extraEnv": probe_interval.map(|value| [json!({"name": "PROBE_INTERVAL", "value": value})]),
         },
         "ovs": {
             "resources": container(&found.ovs)["resources"],
