@@ -7,8 +7,8 @@ use clap::{Parser, Subcommand};
 use crate::commands::passthrough::{Pass, PassNode};
 use crate::commands::recipient::Controller;
 use crate::commands::{
-    bundle, database, diagnose, drops, explain, flows, manifests, migrate, perf, status, tls, trace, ui,
-    uninstall, upgrade, watch,
+    bundle, convert_metallb, database, diagnose, drops, explain, flows, manifests, migrate, perf, status,
+    tls, trace, ui, uninstall, upgrade, watch,
 };
 
 /// Installs Weir and inspects a running cluster.
@@ -46,6 +46,8 @@ pub(crate) enum Command {
     Manifests(Box<manifests::Options>),
     /// Switch a running Kube-OVN to Weir; only reports unless --apply is given
     Migrate(migrate::Options),
+    /// Print the Subnets and IPPools that replace MetalLB's pools
+    ConvertMetallb(convert_metallb::Options),
     /// Finish an upgrade: wait for the databases, then restart Open vSwitch node by node
     Upgrade(upgrade::Options),
     /// Remove Weir and restore the nodes' networking

@@ -58,6 +58,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     match arguments.command {
         Command::Manifests(options) => commands::manifests::run(&cluster, &options),
         Command::Migrate(options) => commands::migrate::run(&cluster, &options),
+        Command::ConvertMetallb(options) => commands::convert_metallb::run(&cluster, &options),
         Command::Upgrade(options) => commands::upgrade::run(&cluster, &options),
         Command::Uninstall(options) => commands::uninstall::run(&cluster, &options),
         Command::Nb(action) => commands::database::run(&cluster, NORTHBOUND, &action),

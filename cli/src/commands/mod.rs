@@ -10,6 +10,7 @@ pub(crate) mod trace;
 pub(crate) mod upgrade;
 
 pub(crate) mod bundle;
+pub(crate) mod convert_metallb;
 pub(crate) mod database;
 pub(crate) mod diagnose;
 pub(crate) mod drops;

@@ -21,12 +21,12 @@ use serde_json::{Value, json};
 
 use super::{EXAMPLE, example, service};
 
-const SYSTEM: &str = "metallb-system";
+pub(super) const SYSTEM: &str = "metallb-system";
 const UNDERLAY: &str = "example-underlay";
 const OWN: &str = "example-load-balancers";
 
 /// MetalLB and its pools, which are deleted first.
-fn install(cluster: &Cluster) -> Result<[Manifest<'_>; 2]> {
+pub(super) fn install(cluster: &Cluster) -> Result<[Manifest<'_>; 2]> {
     let (plan, metallb) =
         (&cluster.lab.plan, Manifest::apply(cluster, &lab::metallb::manifest(&cluster.lab)?)?);
     // The API server has no route to pods, and so none to MetalLB's webhook.

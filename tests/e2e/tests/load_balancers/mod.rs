@@ -1,6 +1,7 @@
 //! LoadBalancer Services in the default VPC, with addresses on the nodes' own network.
 
 mod everyday;
+mod handover;
 mod metallb;
 
 use std::net::IpAddr;
