@@ -8,6 +8,7 @@ mod adoption;
 mod attachments;
 mod bgp;
 mod certificates;
+mod chaining;
 mod churn;
 mod combined;
 mod course;
