@@ -12,7 +12,7 @@ NEXTEST := scripts/nextest.sh run --workspace
 # What `make e2e` runs: modules, MODULE::PREFIX, or @PART of tests/e2e/plan.txt.
 E2E_FILES ?= @test
 # The parts of `make test-extended`. Each is a target test-PART.
-PARTS ?= features combined faults ipv4 ipv6 start ha nodes overload upgrade migrate package kernel datapath ipvs ipsec evpn ovn secondary kubevirt interconnection storage
+PARTS ?= features combined faults ipv4 ipv6 start ha nodes overload upgrade migrate platforms package kernel datapath ipvs ipsec evpn ovn secondary kubevirt interconnection storage
 # The default SUITEs are those of docs/reference/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol services networking cyclonus1 cyclonus2 anp cnp
 # The daemon tests that depend on the datapath, for `make test-kernel`.
@@ -41,7 +41,7 @@ BENCH_RESULTS := docs/reference/performance
 RIG = WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_LAB_PROGRAM=$(LAB)
 # Selected together, so that their benchmarks share one build of the dependencies.
 NODE_CRATES := -p daemon -p gateway
-LIFECYCLE := test-start test-ha test-nodes test-overload test-upgrade test-migrate test-package test-secondary test-kubevirt test-interconnection test-storage
+LIFECYCLE := test-start test-ha test-nodes test-overload test-upgrade test-migrate test-platforms test-package test-secondary test-kubevirt test-interconnection test-storage
 export CARGO_TERM_COLOR ?= never
 # An error's context says where it arose; a backtrace would bury it.
 export RUST_LIB_BACKTRACE ?= 0

@@ -13,6 +13,7 @@ mod nodes;
 mod overload;
 mod ovn;
 mod package;
+mod platforms;
 mod secondary;
 mod start;
 mod storage;

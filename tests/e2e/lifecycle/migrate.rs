@@ -1,6 +1,6 @@
 //! `weir migrate` from stand-ins for Kube-OVN, and back. Kube-OVN's own image is not run.
 
-mod stand_in;
+pub(crate) mod stand_in;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader};
@@ -91,7 +91,7 @@ fn run(shape: Shape, test: impl FnOnce(&Test) -> Result<()>) -> Result<()> {
         // In the lab's folder, so that it stays with KEEP=1.
         let folder = cluster.lab.path("migration");
         std::fs::create_dir_all(&folder)?;
-        stand_in::install(cluster, shape, &folder)?;
+        stand_in::install(cluster, shape, &Value::Null, &folder)?;
         say("the stand-ins are running");
         let lab = install::values(&cluster.lab, &install::Options::default())?;
         let values = json!({"apiServer": lab["apiServer"]});

@@ -25,7 +25,7 @@ const WEB: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 213, 0, 10));
 const SUBNET: &str = "example-green-lan";
 const PROVIDER: &str = "lan.example-green.ovn";
 
-fn create(name: &str) -> Result<Lab> {
+pub(crate) fn create(name: &str) -> Result<Lab> {
     let lab = demo::prepare_bare(name, 2, Family::Ipv4, Binaries::Build)?;
     secondary::install_bridge_network(&lab)?;
     secondary::turn_on(&lab)?;
@@ -48,6 +48,16 @@ fn primary_state(cluster: &Cluster) -> Result<String> {
     Ok(state)
 }
 
+/// Pings between two pods of the primary network.
+pub(crate) fn primary_flow(cluster: &Cluster, from: &PodView, to: &PodView) -> Result<Flow> {
+    let node = cluster.lab.node(&from.node)?;
+    let find = format!(
+        "for ns in /run/netns/*; do if nsenter --net=$ns ip address | grep -q ' {}/'; then echo $ns; fi; done",
+        from.addresses[0]
+    );
+    Flow::start_in(cluster, &node, cluster.sh(&node, &find)?.trim(), to.addresses[0])
+}
+
 /// Makes a change while pods of the primary network ping each other.
 fn undisturbed(
     cluster: &Cluster,
@@ -55,12 +65,8 @@ fn undisturbed(
     what: &str,
     change: impl FnOnce() -> Result<()>,
 ) -> Result<()> {
-    let (before, node) = (primary_state(cluster)?, cluster.lab.node(&a.node)?);
-    let find = format!(
-        "for ns in /run/netns/*; do if nsenter --net=$ns ip address | grep -q ' {}/'; then echo $ns; fi; done",
-        a.addresses[0]
-    );
-    let flow = Flow::start_in(cluster, &node, cluster.sh(&node, &find)?.trim(), b.addresses[0])?;
+    let before = primary_state(cluster)?;
+    let flow = primary_flow(cluster, a, b)?;
     step(what, change)?;
     let (loss, after) = (flow.end()?, primary_state(cluster)?);
     say(format!("{what}: {loss}"));

@@ -11,6 +11,7 @@
   metadata: {name: "system:ovn"}
   rules:
     - {apiGroups: [kubeovn.io], resources: ["*"], verbs: ["*"]}
+    - {apiGroups: [k8s.cni.cncf.io], resources: ["*"], verbs: [get, list, watch]}
     - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: ["*"]}
     - apiGroups: ["", apps, discovery.k8s.io, networking.k8s.io]
       resources: [pods, nodes, namespaces, services, statefulsets, deployments, endpointslices, networkpolicies]

@@ -45,12 +45,18 @@ start-ovs.sh)
     ovs-vsctl --may-exist add-br br-int -- set Bridge br-int datapath_type=netdev fail_mode=secure
     until ovs-ofctl add-flow br-int table=200,actions=drop; do sleep 0.2; done
     ovs-vsctl remove Open_vSwitch . external_ids ovn-remote
+    if [ -n "${CHASSIS_IP:-}" ]; then
+        id=/etc/openvswitch/system-id.conf
+        [ -s $id ] || cat /proc/sys/kernel/random/uuid > $id
+        ovs-vsctl set Open_vSwitch . external_ids:system-id="$(cat $id)" external_ids:ovn-remote="tcp:$OVN_DB_IPS:6642" \
+            external_ids:ovn-encap-type=geneve external_ids:ovn-encap-ip="$CHASSIS_IP" external_ids:ovn-bridge-datapath-type=netdev
+    fi
     ovn-controller "${log[@]}" --pidfile &
     ;;
 install-cni.sh)
-    file=/etc/cni/net.d/05-kube-ovn.conflist
-    [ -e $file ] || echo '{"name": "chained", "cniVersion": "0.3.1",
-        "plugins": [{"type": "kube-ovn"}, {"type": "portmap", "snat": false}]}' > $file
+    file=/etc/cni/net.d/${2#--cni-conf-name=}
+    [ -e "$file" ] || echo '{"name": "chained", "cniVersion": "0.3.1",
+        "plugins": [{"type": "kube-ovn"}, {"type": "portmap", "snat": false}]}' > "$file"
     exit
     ;;
 esac

@@ -15,29 +15,30 @@ use serde_json::{Value, json};
 const IMAGE: &str = "localhost/kube-ovn-stand-in:v1.16.2";
 const SCRIPTS: [&str; 5] =
     ["start-db.sh", "start-ovs.sh", "start-controller.sh", "install-cni.sh", "start-cniserver.sh"];
-pub(super) const RELEASE: &str = "kube-ovn";
+pub(crate) const RELEASE: &str = "kube-ovn";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Installer {
+pub(crate) enum Installer {
     Script,
     ChartV1,
     ChartV2,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Shape {
-    pub(super) installer: Installer,
-    pub(super) members: usize,
-    pub(super) tls: bool,
+pub(crate) struct Shape {
+    pub(crate) installer: Installer,
+    pub(crate) members: usize,
+    pub(crate) tls: bool,
 }
 
 /// A file of the stored state, with its Service moved into the lab's Service CIDR.
-pub(super) fn stored(file: &str) -> Result<String> {
+pub(crate) fn stored(file: &str) -> Result<String> {
     let path = workspace_folder().join("controller/tests/stored/kube-ovn-1.16.2").join(file);
     Ok(fs::read_to_string(path)?.replace("10.100.0.1", "10.96.100.1"))
 }
 
-pub(super) fn install(cluster: &Cluster, shape: Shape, scratch: &Path) -> Result<()> {
+/// `platform` is an entry of `platforms/fixtures.yaml`, or null.
+pub(crate) fn install(cluster: &Cluster, shape: Shape, platform: &Value, scratch: &Path) -> Result<()> {
     let (lab, nodes) = (&cluster.lab, cluster.nodes()?);
     for node in &nodes {
         let mut ctr = command("ctr", ["--namespace", "k8s.io", "--address"]);
@@ -45,7 +46,12 @@ pub(super) fn install(cluster: &Cluster, shape: Shape, scratch: &Path) -> Result
     }
     let mut members = Vec::new();
     for node in &nodes[..shape.members] {
-        cluster.kubectl(&["label", "node", &node.name, "kube-ovn/role=master"])?;
+        cluster.kubectl(&[
+            "label",
+            "node",
+            &node.name,
+            platform["nodeLabel"].as_str().unwrap_or("kube-ovn/role=master"),
+        ])?;
         members.push(probe::node_address(lab, node, true).to_string());
     }
     if shape.tls {
@@ -58,7 +64,7 @@ pub(super) fn install(cluster: &Cluster, shape: Shape, scratch: &Path) -> Result
     });
     api::apply(lab, &files.to_string())?;
 
-    let (definitions, objects) = (definitions()?, objects(shape, &members)?);
+    let (definitions, objects) = (definitions()?, objects(shape, platform, &members)?);
     if shape.installer == Installer::Script {
         kubectl_with(cluster, &["apply"], &[definitions, objects].concat())?;
     } else {
@@ -120,9 +126,13 @@ fn definitions() -> Result<Vec<Value>> {
     crds::yaml::all()?.into_iter().map(definition).collect()
 }
 
-fn objects(shape: Shape, members: &[String]) -> Result<Vec<Value>> {
+fn objects(shape: Shape, platform: &Value, members: &[String]) -> Result<Vec<Value>> {
     let enforcement = if shape.installer == Installer::ChartV2 { r#"="standard""# } else { "=standard" };
-    let yaml = include_str!("kube-ovn.yaml")
+    let edits = platform["edits"].as_array().into_iter().flatten();
+    let yaml = edits
+        .fold(include_str!("kube-ovn.yaml").to_owned(), |yaml, pair| {
+            yaml.replace(text(pair, "/0"), text(pair, "/1"))
+        })
         .replace("=standard", enforcement)
         .replace("@MEMBERS@", &members.join(","))
         .replace("@REPLICAS@", &members.len().to_string())
@@ -139,6 +149,7 @@ fn objects(shape: Shape, members: &[String]) -> Result<Vec<Value>> {
             select_as_chart_v2(object);
         }
     }
+    objects.extend(platform["workloads"].as_array().into_iter().flatten().cloned());
     Ok(objects)
 }
 
