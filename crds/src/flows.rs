@@ -173,6 +173,9 @@ pub struct End {
     /// The address was a pod's, but the controller does not remember that pod.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub forgotten: bool,
+    /// The VPC at the other side, if the address is that of a service link.
+    #[serde(rename = "linkTo", skip_serializing_if = "String::is_empty")]
+    pub link_to: String,
 }
 
 /// What decided about a connection.

@@ -80,6 +80,16 @@ keys! {
     CONNTRACK_LIMIT = "conntrack_limit";
     /// Pod of a VpcDns: the Corefile line that limits it to its VPC's namespaces.
     DNS_NAMESPACES = "dns_namespaces";
+    /// DNS pod of a service link: its Corefile.
+    COREFILE = "corefile";
+    /// Vip: label, holds the addresses of a service link.
+    SERVICE_LINK_LABEL = "service-link";
+    /// That Vip: the node that carries the link.
+    SERVICE_LINK_NODE = "service_link_node";
+    /// That Vip: a JSON list of [`crate::service_link::ExportedPort`].
+    SERVICE_LINK_PORTS = "service_link_ports";
+    /// Generated Service: label, the exported Service whose pods it lists.
+    EXPORT_OF_LABEL = "export-of";
     /// Pod, namespace: IPPool or list of addresses.
     IP_POOL = "ip_pool";
     /// Pod, node: MAC address; preset on a pod is a static request.

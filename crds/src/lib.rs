@@ -20,6 +20,7 @@ pub mod protected;
 pub mod scale;
 pub mod schema;
 pub mod selector;
+pub mod service_link;
 pub mod spec;
 pub mod spelling;
 pub mod yaml;

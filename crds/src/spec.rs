@@ -183,6 +183,71 @@ fields! {
     pub struct VpcFields {
         /// Cluster-wide access settings. They have an effect only on the default VPC.
         pub access: VpcAccess,
+        /// Connects a custom VPC to Services and clients of the default VPC.
+        pub service_link: Option<ServiceLink>,
+        /// The VPC's Services that the clients in serviceLink.exportTo may reach, each as NAMESPACE/NAME.
+        #[schemars(length(max = 8192))]
+        pub exported_services: Vec<String>,
+        /// Limits the traffic of the VPC's router on each external network.
+        pub external_bandwidth: Bandwidth,
+    }
+
+    /// The link between a custom VPC and the default VPC.
+    pub struct ServiceLink {
+        /// The Services of the default VPC that pods may reach, each as NAMESPACE/NAME, such as default/kubernetes.
+        #[schemars(length(max = 64))]
+        pub shared_services: Vec<String>,
+        /// The clients in the default VPC that may reach exported Services; none by default.
+        pub export_to: ExportClients,
+        /// The DNS server. A Vpc has one if this is set, even to {}. A TenantNetwork has one unless its dns is false.
+        pub dns: Option<LinkDns>,
+        /// The nodes that may carry the link's traffic. The default prefers those without OVN's databases.
+        #[schemars(schema_with = "derived::selector")]
+        pub node_selector: Option<LabelSelector>,
+    }
+
+    /// The clients of exported Services.
+    pub struct ExportClients {
+        /// Namespaces, such as those of the Ingress controller and of Prometheus.
+        #[schemars(length(max = 16))]
+        pub namespaces: Vec<String>,
+        /// All processes on the nodes' own network. That includes the API server when it calls a webhook.
+        pub host_network: bool,
+        /// Other hosts that have a route to the default VPC, such as a control plane outside the nodes.
+        #[schemars(length(max = 16))]
+        pub cidrs: Vec<String>,
+    }
+
+    /// The DNS server of a link.
+    pub struct LinkDns {
+        /// The nameservers in the pods' resolv.conf; the ClusterIPs of kube-system/kube-dns by default.
+        #[schemars(length(max = 4))]
+        pub addresses: Vec<String>,
+        /// The cluster's domain; cluster.local by default.
+        pub cluster_domain: Option<String>,
+        /// The image of CoreDNS; that of the Deployment kube-system/coredns by default.
+        pub image: Option<String>,
+        /// Whether it resolves names outside the cluster; true by default.
+        pub outside_names: Option<bool>,
+        /// The number of its pods; 1 by default.
+        #[schemars(range(min = 1, max = 16))]
+        pub replicas: Option<i32>,
+    }
+
+    /// The added fields of OvnEip.
+    pub struct OvnEipFields {
+        /// Limits the traffic of its addresses on the external network.
+        pub bandwidth: Bandwidth,
+    }
+
+    /// Limits on the traffic with an external network.
+    pub struct Bandwidth {
+        /// Mbit/s from the external network; unlimited by default.
+        #[schemars(range(min = 1, max = 1_000_000))]
+        pub ingress: Option<i32>,
+        /// Mbit/s to the external network; unlimited by default.
+        #[schemars(range(min = 1, max = 1_000_000))]
+        pub egress: Option<i32>,
     }
 
     /// Cluster-wide access settings.

@@ -3,6 +3,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use crate::Condition;
+use crate::spec::{Bandwidth, ServiceLink};
 
 object! {
     /// Spec of a TenantNetwork.
@@ -24,6 +25,8 @@ object! {
         pub shared_with: Vec<String>,
         /// `NAMESPACE/NAME` of networks to route to.
         pub peers: Vec<String>,
+        /// The namespace's Services that the clients of its class may reach.
+        pub exported_services: Vec<String>,
     }
 }
 
@@ -53,7 +56,7 @@ object! {
         pub peers: Vec<String>,
         /// The namespace that each entry of `sharedWith`, `peers` and `join` is bound to.
         pub consents: Vec<TenantConsent>,
-        /// Ready, Peered.
+        /// Ready, Peered, ServicesLinked.
         pub conditions: Vec<Condition>,
     }
 }
@@ -95,6 +98,10 @@ object! {
         pub server_socket: String,
         /// Limits for each namespace.
         pub quota: TenantQuota,
+        /// Connects each primary network to Services and clients of the default VPC.
+        pub service_link: Option<ServiceLink>,
+        /// Limits each network's external traffic.
+        pub external_bandwidth: Bandwidth,
     }
 }
 

@@ -20,14 +20,25 @@ pub(crate) fn selector(_: &mut SchemaGenerator) -> schemars::Schema {
 impl Schema {
     /// Adds the fields of a struct to an object.
     pub(crate) fn with_fields_of<T: JsonSchema>(mut self) -> Self {
-        let settings = SchemaSettings::draft07().with(|settings| settings.inline_subschemas = true);
-        let generated = settings.into_generator().into_root_schema_for::<T>().to_value();
-        let own = self.0.entry("properties").or_insert_with(|| Map::new().into());
+        let generated = generate::<T>();
+let own = self.0.entry("properties").or_insert_with(|| Map::new().into());
         for (name, field) in generated["properties"].as_object().into_iter().flatten() {
             own[name] = structural(field).with(DERIVED, true).0.into();
         }
         self
     }
+}
+
+/// The schema of a struct, as the value of a field.
+pub(super) fn of<T: JsonSchema>() -> Schema {
+    let mut schema = structural(&generate::<T>());
+    schema.0.retain(|key, _| !["$schema", "title"].contains(&key.as_str()));
+    schema
+}
+
+fn generate<T: JsonSchema>() -> Value {
+    let settings = SchemaSettings::draft07().with(|settings| settings.inline_subschemas = true);
+    settings.into_generator().into_root_schema_for::<T>().to_value()
 }
 
 fn structural(generated: &Value) -> Schema {

@@ -130,7 +130,8 @@ pub(super) fn ovn_eip() -> Definition {
         ("macAddress", text()),
         ("conditions", conditions()),
     ]);
-    Definition::new(crate::OvnEip::INFO, spec).status(status).columns([
+    let spec = spec.with_fields_of::<crate::spec::OvnEipFields>();
+Definition::new(crate::OvnEip::INFO, spec).status(status).columns([
         column("V4IP", ".status.v4Ip"),
         column("V6IP", ".status.v6Ip"),
         column("Mac", ".status.macAddress"),

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::object::Kind;
+use crate::spec::{Bandwidth, ServiceLink};
 use crate::{TenantNetwork, TenantNetworkClass, TenantQuota};
 
 const LABEL: &str = "[a-z0-9]([-a-z0-9]*[a-z0-9])?";
@@ -31,13 +32,14 @@ pub(super) fn network() -> Definition {
         ("natOutgoing", flag().about("The same, and let pods open connections there.")),
         ("sharedWith", list(label()).max_items(64).set().about("Namespaces that may join it.")),
         ("peers", list(reference()).max_items(16).set().about("NAMESPACE/NAME of networks to route to.")),
+("exportedServices", list(label()).max_items(64).set().about("The namespace's Services that the clients of its class may reach.")),
     ])
     .rule("has(self.cidr) != has(self.join)", "set either cidr or join")
     .rule("has(self.cidr) == has(oldSelf.cidr)", "a network cannot change between cidr and join")
     .rule(
         "has(self.cidr) || !(has(self.dns) || has(self.external) || has(self.natOutgoing) || \
          has(self.sharedWith) || has(self.peers))",
-        "with join, only role can be set; the network's owner decides the rest",
+        "with join, only role and exportedServices can be set; the network's owner decides the rest",
     );
     let status = object([
         ("vpc", text()),
@@ -89,6 +91,8 @@ pub(super) fn class() -> Definition {
             text().about("The daemon's socket, if the chart's hostPaths.ovsRun is not the default."),
         ),
         ("quota", quota.closed().about("Limits for each namespace.")),
+("serviceLink", derived::of::<ServiceLink>().about("Connects each primary network to Services and clients of the default VPC.")),
+("externalBandwidth", derived::of::<Bandwidth>().about("Limits each network's external traffic.")),
     ])
     .rule("has(self.allowedCIDRs) && size(self.allowedCIDRs) > 0", "allowedCIDRs needs at least one CIDR");
     Definition::strict(TenantNetworkClass::INFO, spec.closed())
