@@ -50,16 +50,21 @@ impl Reader {
     /// Removes what would let a scan of addresses list other namespaces' pods and Services. A restricted namespace
     /// learns the name of another only if that one connects to it or shares its TenantNetwork.
     pub(super) fn hide_others(&self, flow: &mut Flow, in_tenant_network: bool) {
-        if flow.destination.namespace != self.namespace {
+        // A tenant knows the Services that are shared with it, but a scan of the default VPC must not list the tenants.
+        if flow.destination.namespace != self.namespace
+            && (!in_tenant_network || flow.destination.link_to.is_empty())
+        {
             flow.services.clear();
+            flow.destination.link_to.clear();
             if self.restricted && !in_tenant_network && flow.destination.namespace != "kube-system" {
                 flow.destination.namespace.clear();
             }
         }
         for end in [&mut flow.source, &mut flow.destination] {
             if end.namespace != self.namespace {
-                let End { address, namespace, node, forgotten, .. } = std::mem::take(end);
+                let End { address, namespace, node, forgotten, link_to, .. } = std::mem::take(end);
                 end.address = address;
+                end.link_to = link_to;
                 end.namespace = namespace;
                 end.node = node; // To a restricted namespace, this would show which addresses of a scan are in use.
                 end.forgotten = forgotten && (!self.restricted || in_tenant_network);
@@ -87,6 +92,9 @@ mod tests {
         flow.destination.namespace = scanned.into();
         flow.destination.pod = "secret".into();
         flow.services = vec!["secret".into()];
+        if !shared {
+            flow.destination.link_to = "secret".into();
+        }
         Reader { namespace: "own".into(), restricted, ..Reader::default() }.hide_others(&mut flow, shared);
         assert_eq!(flow.destination.namespace, shown);
         assert!(!format!("{flow:?}").contains("secret"));

@@ -1,8 +1,8 @@
 //! Detects unreachable gateway nodes long before Kubernetes marks them NotReady.
 //!
 //! The controller probes the join addresses of the gateway nodes of centralized subnets that list at least
-//! two, and of the nodes of replicated NAT and egress gateways. A probe is a TCP connect, which needs no raw
-//! socket and counts a reset as a reply.
+//! two, of the nodes of replicated NAT and egress gateways, and of those of service links. A probe is a TCP
+//! connect, which needs no raw socket and counts a reset as a reply.
 //!
 //! Two rules prevent false positives. A node is marked unreachable only if it or another remote node has
 //! replied before, since a firewall may drop all probes. A round in which nothing replies, not even the join
@@ -36,6 +36,8 @@ const ROUND: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_millis(900);
 /// Consecutive failures after which a node is unreachable.
 const MISSES: u32 = 3;
+/// The same for a node that carries service links.
+const LINK_MISSES: u32 = 2;
 /// Consecutive successes after which it is reachable again.
 const HITS: u32 = 2;
 
@@ -106,6 +108,8 @@ struct Records {
     nodes: BTreeMap<Arc<str>, Record>,
     /// A remote node has replied before, so probes work in this cluster.
     works: bool,
+    /// The nodes that carry service links, or did when they became unreachable.
+    link_nodes: BTreeSet<Arc<str>>,
 }
 
 impl Records {
@@ -121,7 +125,8 @@ impl Records {
                 let record = self.nodes.entry(name.clone()).or_default();
                 if *answer == Reply::Missing {
                     (record.misses, record.hits) = (record.misses.saturating_add(1), 0);
-                    record.unreachable |= record.misses >= MISSES && (record.answered || self.works);
+                    let limit = if self.link_nodes.contains(name) { LINK_MISSES } else { MISSES };
+                    record.unreachable |= record.misses >= limit && (record.answered || self.works);
                 } else {
                     (record.misses, record.hits) = (0, record.hits.saturating_add(1));
                     record.unreachable &= record.hits < HITS;
@@ -131,6 +136,11 @@ impl Records {
         }
         let now = self.unreachable();
         (now != before).then(|| Arc::new(now))
+    }
+
+    /// A failed node is still probed after its links have left, so that none returns before it answers.
+    fn follow_links(&mut self, current: &BTreeSet<Arc<str>>) {
+        self.link_nodes = current | &(&self.link_nodes & &self.unreachable());
     }
 
     fn unreachable(&self) -> BTreeSet<Arc<str>> {
@@ -204,11 +214,12 @@ pub async fn run(
             () = stop.cancelled() => return,
             _ = rounds.tick() => {}
         }
+        records.follow_links(&shared.link_nodes());
+        let mut probed = shared.replica_nodes();
+        probed.extend(records.link_nodes.iter().cloned());
         let known = nodes.borrow().clone();
         let targets = match known {
-            Some(nodes) => {
-                shared.with_subnets(|all| targets(all.values(), shared.replica_nodes(), &nodes, &join))
-            }
+            Some(nodes) => shared.with_subnets(|all| targets(all.values(), probed, &nodes, &join)),
             None => Targets::default(),
         };
         let (answers, router) =
@@ -259,6 +270,23 @@ mod tests {
         // A node that is no longer a gateway is forgotten.
         assert_eq!(round(&mut records, &one, true), Some(vec!["b".to_owned()]));
         assert_eq!(round(&mut records, &[], true), Some(vec![]));
+    }
+
+    #[test]
+    fn a_links_node_fails_after_two_misses_and_is_probed_until_it_answers() {
+        let mut records = Records::default();
+        records.follow_links(&["b".into()].into());
+        for reply in [Reply::Remote, Reply::Missing] {
+            assert_eq!(round(&mut records, &[("b", reply)], true), None);
+        }
+        assert_eq!(round(&mut records, &[("b", Reply::Missing)], true), Some(vec!["b".to_owned()]));
+        for _ in 0..HITS {
+            records.follow_links(&BTreeSet::new());
+            assert!(records.link_nodes.contains("b"));
+            round(&mut records, &[("b", Reply::Remote)], true);
+        }
+        records.follow_links(&BTreeSet::new());
+        assert!(records.link_nodes.is_empty());
     }
 
     #[test]

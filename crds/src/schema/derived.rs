@@ -21,7 +21,7 @@ impl Schema {
     /// Adds the fields of a struct to an object.
     pub(crate) fn with_fields_of<T: JsonSchema>(mut self) -> Self {
         let generated = generate::<T>();
-let own = self.0.entry("properties").or_insert_with(|| Map::new().into());
+        let own = self.0.entry("properties").or_insert_with(|| Map::new().into());
         for (name, field) in generated["properties"].as_object().into_iter().flatten() {
             own[name] = structural(field).with(DERIVED, true).0.into();
         }

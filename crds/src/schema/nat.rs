@@ -131,7 +131,7 @@ pub(super) fn ovn_eip() -> Definition {
         ("conditions", conditions()),
     ]);
     let spec = spec.with_fields_of::<crate::spec::OvnEipFields>();
-Definition::new(crate::OvnEip::INFO, spec).status(status).columns([
+    Definition::new(crate::OvnEip::INFO, spec).status(status).columns([
         column("V4IP", ".status.v4Ip"),
         column("V6IP", ".status.v6Ip"),
         column("Mac", ".status.macAddress"),

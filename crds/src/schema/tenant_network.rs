@@ -32,7 +32,13 @@ pub(super) fn network() -> Definition {
         ("natOutgoing", flag().about("The same, and let pods open connections there.")),
         ("sharedWith", list(label()).max_items(64).set().about("Namespaces that may join it.")),
         ("peers", list(reference()).max_items(16).set().about("NAMESPACE/NAME of networks to route to.")),
-("exportedServices", list(label()).max_items(64).set().about("The namespace's Services that the clients of its class may reach.")),
+        (
+            "exportedServices",
+            list(label())
+                .max_items(64)
+                .set()
+                .about("The namespace's Services that the clients of its class may reach."),
+        ),
     ])
     .rule("has(self.cidr) != has(self.join)", "set either cidr or join")
     .rule("has(self.cidr) == has(oldSelf.cidr)", "a network cannot change between cidr and join")
@@ -91,8 +97,12 @@ pub(super) fn class() -> Definition {
             text().about("The daemon's socket, if the chart's hostPaths.ovsRun is not the default."),
         ),
         ("quota", quota.closed().about("Limits for each namespace.")),
-("serviceLink", derived::of::<ServiceLink>().about("Connects each primary network to Services and clients of the default VPC.")),
-("externalBandwidth", derived::of::<Bandwidth>().about("Limits each network's external traffic.")),
+        (
+            "serviceLink",
+            derived::of::<ServiceLink>()
+                .about("Connects each primary network to Services and clients of the default VPC."),
+        ),
+        ("externalBandwidth", derived::of::<Bandwidth>().about("Limits each network's external traffic.")),
     ])
     .rule("has(self.allowedCIDRs) && size(self.allowedCIDRs) > 0", "allowedCIDRs needs at least one CIDR");
     Definition::strict(TenantNetworkClass::INFO, spec.closed())

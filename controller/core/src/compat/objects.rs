@@ -24,6 +24,8 @@ const WARNING: &str = "unknown fields";
 pub type Subnet = Custom<crds::SubnetSpec, crds::SubnetStatus>;
 /// See [`crds::Vpc`].
 pub type Vpc = Custom<crds::VpcSpec, crds::VpcStatus>;
+/// See [`crds::OvnEip`].
+pub type OvnEip = Custom<crds::OvnEipSpec, crds::OvnEipStatus>;
 /// See [`crds::IpPool`].
 pub type IpPool = Custom<crds::IpPoolSpec, crds::IpPoolStatus>;
 /// See [`crds::SecurityGroup`].
@@ -150,7 +152,6 @@ objects! {
         Ip(Ip),
         Vip(Vip),
         ProviderNetwork(ProviderNetwork),
-        OvnEip(OvnEip),
         Vlan(Vlan),
         Nad(Nad),
         Migration(Migration),
@@ -178,6 +179,7 @@ objects! {
         SecurityGroup,
         VpcEgressGateway,
         VpcNatGateway,
+        OvnEip,
     }
 }
 

@@ -71,6 +71,11 @@ impl<'a> Generated<'a> {
         Ok(())
     }
 
+    /// Spares an object from [`Self::prune`] without stating it.
+    pub(super) fn retain(&mut self, object: ObjectRef) {
+        self.wanted.insert(object);
+    }
+
     /// Deletes the owner's other objects. Skipping this after an invalid edit keeps them running.
     pub(super) fn prune(self, facts: &mut Facts) {
         for kind in KINDS {

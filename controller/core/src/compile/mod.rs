@@ -7,7 +7,7 @@
 //! | Unit | Output |
 //! |---|---|
 //! | globals | `NB_Global` options, the default Vpc and Subnet objects, the settings of the interconnection |
-//! | vpc | router, static and policy routes, its side of peerings, BFD port, status |
+//! | vpc | router, static and policy routes, its side of peerings, BFD port, service link, status |
 //! | subnet | switch, router ports, ACLs, DHCP, router policies, virtual ports, defaults, status |
 //! | node | join port, router policies, port groups, annotations |
 //! | namespace | annotations, log meter, isolation for policies beyond its budget |
@@ -37,6 +37,7 @@
 mod accepted_spec;
 mod acl;
 pub(crate) mod balancer;
+pub(crate) mod bandwidth;
 mod bgp_conf;
 pub(crate) mod dhcp;
 mod eip;
@@ -68,6 +69,7 @@ mod rule_balancer;
 mod security_group;
 mod selected;
 mod service;
+pub(crate) mod service_link;
 mod settings;
 mod steering;
 mod subnet;
@@ -200,6 +202,11 @@ fn shared(view: &dyn view::View, unit: &SharedUnit) -> Facts {
         SharedUnit::ChassisVariables(chassis) => balancer::chassis_variables(chassis, &mut facts),
         SharedUnit::AddressSets(name) => acl::address_sets(name, &mut facts),
         SharedUnit::U2o(subnet) => u2o::routing(view, subnet, &mut facts),
+        SharedUnit::LinkSubnet => service_link::subnet::compile(view, &mut facts),
+        SharedUnit::LinkClients(namespace) => service_link::clients::compile(view, namespace, &mut facts),
+        SharedUnit::SharedService(namespace, name) => {
+            service_link::shared::compile(view, namespace, name, &mut facts)
+        }
         SharedUnit::DenyAll => security_group::deny_all(&mut facts),
         SharedUnit::FloatingIps(vpc) => nat::hairpin(view, vpc, &mut facts),
         SharedUnit::Announce(vpc, subnet) => nat::announcements(vpc, subnet, &mut facts),

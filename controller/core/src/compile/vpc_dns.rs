@@ -224,7 +224,7 @@ fn attached(view: &dyn View, spec: &crds::VpcDnsSpec) -> Outcome<Value> {
 
 /// The namespaces that the Vpc or its Subnets list, as words of a Corefile. Without any it is a name that no
 /// namespace can have.
-fn namespaces(view: &dyn View, vpc: &str) -> String {
+pub(super) fn namespaces(view: &dyn View, vpc: &str) -> String {
     let listed = view.stores().vpc_namespaces(vpc).cloned().unwrap_or_else(|| {
         let subnets = view.vpc_subnets(vpc);
         BTreeSet::from_iter(

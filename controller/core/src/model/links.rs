@@ -187,7 +187,9 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
             );
         }
         Object::Subnet(subnet) => {
-            links.extend((subnet.spec.enable_lb == Some(false)).then_some(WITHOUT_LOAD_BALANCERS));
+            let has_pods = *meta.name != *crds::service_link::SUBNET;
+            links
+                .extend((has_pods && subnet.spec.enable_lb == Some(false)).then_some(WITHOUT_LOAD_BALANCERS));
             let name = subnet.spec.provider.trim();
             links.extend((!["", keys::DEFAULT_PROVIDER].contains(&name)).then(|| provider(name)));
         }

@@ -72,6 +72,8 @@ pub const OWN_REASONS: &[&str] = &[
     "NodeNameConflict",
     // OVN cannot serve a Service exactly as its spec asks.
     "ServiceDegraded",
+    // A Service is not shared or exported, or a service link cannot be set up.
+    "ServiceLinkDegraded",
     // A policy does not hold on every path to a Service.
     "PolicyDegraded",
     // A part of a NetworkPolicy cannot be parsed; NetworkPolicy is switched off.

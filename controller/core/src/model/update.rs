@@ -49,6 +49,12 @@ impl Decoded {
         }
     }
 
+    /// For the Vip of a service link, the node that carries the link.
+    pub fn link_node(&self) -> Option<Arc<str>> {
+        let Object::Vip(vip) = &self.0 else { return None };
+        vip.meta.annotations.get(crds::keys::SERVICE_LINK_NODE).cloned()
+    }
+
     /// Shares unchanged strings with the previous version, to save memory.
     pub fn share_with(&mut self, old: &Self) {
         self.0.share_with(&old.0);

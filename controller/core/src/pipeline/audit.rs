@@ -10,6 +10,7 @@ use crds::flows::Rule;
 use super::history::History;
 use super::parties::Party;
 use crate::compile::rows::DEFAULT_TIER;
+use crate::compile::service_link::dns;
 use crate::compile::{admin_policy, domain_names, own_node, policy};
 use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::resource::Resource;
@@ -24,6 +25,8 @@ pub(super) struct Seen<'a> {
     /// The node that recorded it.
     pub(super) node: &'a str,
     pub(super) egress: bool,
+    /// The destination is the DNS address of a service link.
+    pub(super) to_link_dns: bool,
     /// The source and the destination.
     pub(super) parties: [Party<'a>; 2],
     pub(super) port: Option<(Protocol, u16)>,
@@ -125,6 +128,12 @@ impl Seen<'_> {
     }
 
     fn matches(&self, rule: &PolicyRule) -> bool {
+        let is_dns_rule =
+            |(protocol, _)| dns::peers::protocols(self.world.stores(), rule).contains(&protocol);
+        if self.to_link_dns && self.port.is_some_and(is_dns_rule) {
+            return true;
+        }
+
         (rule.peers.is_empty() || rule.peers.iter().any(|peer| self.is_peer(peer)))
             && (rule.ports.is_empty()
                 || rule.ports.iter().any(|(protocol, ports)| self.has_port(*protocol, ports)))

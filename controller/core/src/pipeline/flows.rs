@@ -9,8 +9,10 @@ use ipnet::IpNet;
 use super::Core;
 use super::audit::Seen;
 use super::parties::Party;
+use crate::compile::service_link::far_end;
 use crate::model::compiled::Kind;
 use crate::model::watched::{Node, Pod, Protocol};
+use crate::reconcile::engine;
 use crate::world::ends;
 
 /// Labels and Services are copied into every record of a pod.
@@ -107,12 +109,21 @@ impl Core {
                 .map(|name| format!("{}/{name}", pod.meta.namespace))
                 .collect();
         }
+        let remote = &parties[1 - own];
+        let far_end = remote.pod.is_none().then(|| {
+            let port = connection.egress.then_some(connection.port);
+            engine::look(world, &self.schema, |view| far_end::find(view, vpc, remote.ip, port))
+        });
+        let far_end = far_end.flatten().unwrap_or_default();
+        ends[1 - own].link_to = far_end.vpc;
+        flow.services.extend(far_end.service);
         let seen = Seen {
             world,
             history: &self.history,
             time: *time,
             node,
             egress: connection.egress,
+            to_link_dns: far_end.is_dns,
             parties,
             port,
         };

@@ -220,6 +220,9 @@ impl<'a> StoreReader<'a> {
         if *name == config.node_switch {
             return refuse(format!("subnet {name} is reserved for nodes"));
         }
+        if **name == *crds::service_link::SUBNET {
+            return refuse(format!("subnet {name} is reserved for service links"));
+        }
         if let Some(refusal) = self.vpc_refusal(config, namespace, &subnet.vpc) {
             return (!self.is_gateway(config, (namespace, pod), (name, subnet))).then_some(refusal);
         }

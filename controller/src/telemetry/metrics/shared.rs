@@ -60,6 +60,8 @@ pub struct Shared {
     pub(super) ips: Arc<Mutex<BTreeMap<Arc<str>, Arc<Ip>>>>,
     /// The nodes of each NAT or egress gateway with several replicas.
     replica_nodes: Arc<Mutex<BTreeMap<ObjectRef, Vec<String>>>>,
+    /// The node of each service link, by its Vip.
+    link_nodes: Arc<Mutex<BTreeMap<Arc<str>, Arc<str>>>>,
     database: Arc<Mutex<Database>>,
     holder: Arc<Mutex<String>>,
     southbound: Arc<Mutex<Southbound>>,
@@ -189,6 +191,11 @@ impl Shared {
         gateways.values().flatten().map(|node| node.as_str().into()).collect()
     }
 
+    /// The nodes that carry service links.
+    pub(crate) fn link_nodes(&self) -> std::collections::BTreeSet<Arc<str>> {
+        self.link_nodes.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+    }
+
     fn observe_gateways(&self, update: &Update) {
         let mut gateways = self.replica_nodes.lock().unwrap_or_else(PoisonError::into_inner);
         let objects = match update {
@@ -217,6 +224,10 @@ impl Shared {
         match kind {
             Kind::Node => self.observe_nodes(update),
             Kind::VpcNatGateway | Kind::VpcEgressGateway => self.observe_gateways(update),
+            Kind::Vip => {
+                let mut links = self.link_nodes.lock().unwrap_or_else(PoisonError::into_inner);
+                follow(&mut links, update, Decoded::link_node);
+            }
             Kind::Ip => {
                 let mut ips = self.ips.lock().unwrap_or_else(PoisonError::into_inner);
                 follow(&mut ips, update, |ip| ip.as_ip().cloned());

@@ -1,5 +1,6 @@
 //! The addresses of pods.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::{keys, names};
@@ -18,4 +19,16 @@ pub(in crate::compile) fn allocations(view: &dyn View, namespace: &str, name: &s
         if let AllocationStatus::Held(allocation) = view.lease(port) { Some(allocation) } else { None }
     };
     [&*default].into_iter().chain(others).filter_map(held).collect()
+}
+
+/// The addresses of a pod's OVN ports in one VPC.
+pub(in crate::compile) fn addresses_in(
+    view: &dyn View,
+    namespace: &str,
+    name: &str,
+    vpc: &str,
+) -> Vec<IpAddr> {
+    let is_inside =
+        |it: &Arc<Allocation>| view.subnet(&it.subnet).is_some_and(|it| it.is_ovn() && it.spec.vpc == vpc);
+    allocations(view, namespace, name).into_iter().filter(is_inside).flat_map(|it| it.ips()).collect()
 }

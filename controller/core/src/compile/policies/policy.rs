@@ -12,7 +12,7 @@ use ovsdb::Value;
 use crate::compile::acl::{self, ALL_PORTS, Addresses, Direction, Rule};
 use crate::compile::rows::{self, DEFAULT_TIER};
 use crate::compile::view::View;
-use crate::compile::{audit, domain_names, meters, peer_sets, policy_gaps};
+use crate::compile::{audit, domain_names, meters, peer_sets, policy_gaps, service_link};
 use crate::model::block_list::{BlockList, SET_SIZE};
 use crate::model::compiled::{EntryFact, Facts, Kind, ObjectRef, RowKey, Table};
 use crate::model::isolation::{OVER_BUDGET, RESTRICTED};
@@ -367,6 +367,9 @@ pub(in crate::compile) fn resolve(
     }
     if rule.ports.is_empty() || !numbered.ports.is_empty() {
         rules.push(numbered);
+    }
+    if direction == Direction::Egress {
+        rules.extend(service_link::dns::peers::rule(view, subject, domains, rule));
     }
     rules
 }

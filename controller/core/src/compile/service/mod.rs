@@ -5,6 +5,7 @@ mod backends;
 mod budget;
 mod conflicts;
 mod load_balancer;
+mod node_port;
 pub(super) mod pools;
 mod precedence;
 mod router;
@@ -128,6 +129,7 @@ pub(super) fn compile(view: &dyn View, parsed: &Parsed<ServiceSpec>) -> Facts {
         }
         true
     });
+    service.check_node_ports(by_vpc.keys());
     let home = spec.load_balancer.as_ref().and_then(|_| service.home(&by_vpc));
     service.load_balancer(meta, home);
     service.facts

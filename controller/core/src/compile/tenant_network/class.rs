@@ -9,7 +9,7 @@ use serde_json::json;
 use super::{Network, peers};
 use crate::compile::report::{self, Outcome, invalid, problem};
 use crate::compile::view::View;
-use crate::compile::{rows, steering};
+use crate::compile::{rows, service_link, steering};
 use crate::model::compiled::{Facts, Kind};
 use crate::model::isolation::RESTRICTED;
 use crate::model::projected::EXTERNAL_TAKES;
@@ -29,7 +29,7 @@ pub(in crate::compile) fn compile(view: &dyn View, class: &TenantNetworkClass, f
         {
             return invalid(format!("Subnet {name} cannot be used as an external network: {EXTERNAL_TAKES}"));
         }
-        Ok(())
+        class.spec.service_link.iter().try_for_each(|link| service_link::settings::check(view, link))
     };
     report::status(facts, class, &check(), json!({}));
 }
@@ -87,6 +87,10 @@ pub(super) fn check_cidrs(view: &dyn View, class: &TenantNetworkClass, nets: Dua
         ("the Service range", ranges(&config.service_cluster_ip_range)),
         ("the external network", steering::cidrs(view, &class.spec.external_subnet)),
         ("the links between peers", peers::LINKS.to_vec()),
+        (
+            "the range of service links",
+            class.spec.service_link.iter().flat_map(|_| service_link::subnet::cidrs(view)).collect(),
+        ),
         ("a subnet of the default VPC", default_subnets(view)),
         ("the address of a node", node_addresses(view)),
         ("an address of the API server", api_addresses(view)),

@@ -6,6 +6,7 @@
 pub(super) mod class;
 mod consent;
 mod external;
+mod link;
 mod members;
 mod objects;
 mod peers;
@@ -84,13 +85,19 @@ impl<'a> Network<'a> {
             return pending(format!("creating Vpc {} and Subnet {subnet}", self.name));
         }
         report::subnet(view, &subnet)?;
+        if let Some(ready) = link::ready(view, self) {
+            return ready;
+        }
         match view.stores().named::<VpcDns>(&self.name) {
             _ if !self.has_dns() => Ok(()),
             Some(dns) => vpc_dns::state(view, dns).or_else(|problem| match problem.is_pending() {
                 true => pending("its DNS server is starting"),
                 false => report::problem(
                     "NotFound",
-                    format!("the cluster is not set up for DNS in VPCs: {}", problem.message),
+                    format!(
+                        "the cluster is not set up for DNS in VPCs: its class has no serviceLink, and {}",
+                        problem.message
+                    ),
                 ),
             }),
             None => pending("creating its DNS server"),
@@ -113,6 +120,7 @@ pub(super) fn compile(view: &dyn View, object: &TenantNetwork, facts: &mut Facts
             if members::has_joined(&host, object) { host.state(view) } else { pending("joining the network") }
         })
     };
+    link::report(view, object, facts);
     report::status(facts, object, &outcome, status);
 }
 

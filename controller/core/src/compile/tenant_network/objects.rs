@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use crds::spec::Extended;
 use crds::{keys, names};
 use ipnet::IpNet;
 use serde_json::{Value, json};
 
-use super::{Network, peers};
+use super::{Network, link, peers};
 use crate::compile::view::View;
 use crate::compile::{nat, rows};
 use crate::model::compiled::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
@@ -46,7 +47,7 @@ pub(super) fn state(view: &dyn View, network: &Network<'_>, connections: Connect
     generate(
         Kind::VpcDns,
         name,
-        network.has_dns().then(|| json!({ "vpc": name, "subnet": subnet, "replicas": 1 })),
+        link::needs_vpc_dns(view, network).then(|| json!({ "vpc": name, "subnet": subnet, "replicas": 1 })),
     );
     let source = uplink.filter(|_| spec.nat_outgoing).map(|external| names::router_port(name, external));
     generate(Kind::OvnSnatRule, name, source.map(|eip| json!({ "ovnEip": eip, "vpcSubnet": subnet })));
@@ -71,12 +72,13 @@ fn vpc(view: &dyn View, network: &Network<'_>, (namespaces, peers, uplink): Conn
             routes.extend(nets.map(|net| json!({ "cidr": net.trunc(), "nextHopIP": hop })));
         }
     }
-    json!({
+    let base = json!({
         "namespaces": namespaces,
         "extraExternalSubnets": Vec::from_iter(uplink),
         "staticRoutes": routes,
         "vpcPeerings": peerings,
-    })
+    });
+    json!(Extended::new(base, link::fields(view, network, namespaces)))
 }
 
 /// The NetworkAttachmentDefinition, unless an administrator has written one with its name.

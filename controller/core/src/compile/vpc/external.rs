@@ -10,7 +10,7 @@ use ovsdb::Value;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use super::super::{rows, subnet};
+use super::super::{bandwidth, rows, service_link, subnet};
 use super::routes::Route;
 use crate::compile::view::View;
 use crate::model::compiled::{Column, Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
@@ -68,6 +68,9 @@ pub(super) fn rows(view: &dyn View, router: &Arc<str>, vpc: &VpcView, facts: &mu
     for name in &wanted {
         let mut guard = Facts::default();
         super::uplink::guard(view, router, &vpc.spec, name, &mut guard);
+        if let Some((_, fields)) = service_link::settings::of(view, router) {
+            bandwidth::of_router(router, name, &fields.external_bandwidth, &mut guard);
+        }
         match connect(view, router, vpc, name, &hosts, facts) {
             Ok(problem) => {
                 facts.rows.extend(guard.rows);

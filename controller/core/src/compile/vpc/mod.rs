@@ -76,6 +76,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     if default {
         peerings::bypass_gateways(name, &topology, &routes, &mut facts);
     }
+    super::service_link::compile(view, name, &mut facts);
     let bfd = bfd::rows(view, name, &spec, &mut facts, &mut found.invalid);
     if !bfd.name.is_empty() {
         found.notes.push("bfdPort has no effect on stock OVN; gateways fail over by pod readiness".into());

@@ -40,7 +40,7 @@ tables! {
     StaticRoute = "Logical_Router_Static_Route" [ip_prefix nexthop output_port policy route_table bfd options];
     /// Key: `<router>|<priority>|<match>`.
     Policy = "Logical_Router_Policy" [priority match action nexthop nexthops options];
-    LogicalSwitch = "Logical_Switch" [name ports acls load_balancer other_config];
+    LogicalSwitch = "Logical_Switch" [name ports acls qos_rules load_balancer other_config];
     LogicalSwitchPort = "Logical_Switch_Port"
         [name type addresses port_security options tag parent_name enabled dhcpv4_options dhcpv6_options];
     PortGroup = "Port_Group" [name ports acls];
@@ -65,10 +65,12 @@ tables! {
     Nat = "NAT" [type external_ip logical_ip logical_port external_mac options];
     /// Key: `<load balancer>|<vip>`.
     HealthCheck = "Load_Balancer_Health_Check" [vip options];
+    /// Key: `<switch>|<direction>|<priority>|<match>`.
+    Qos = "QoS" [direction priority match bandwidth];
 }
 
 /// Columns that hold strong references to rows of other tables: parent, column, child.
-pub(crate) const PARENT_COLUMNS: [(Table, &str, Table); 11] = [
+pub(crate) const PARENT_COLUMNS: [(Table, &str, Table); 12] = [
     (Table::LogicalRouter, "policies", Table::Policy),
     (Table::LogicalRouter, "ports", Table::LogicalRouterPort),
     (Table::LogicalRouter, "static_routes", Table::StaticRoute),
@@ -80,6 +82,7 @@ pub(crate) const PARENT_COLUMNS: [(Table, &str, Table); 11] = [
     (Table::Meter, "bands", Table::MeterBand),
     (Table::LogicalRouter, "nat", Table::Nat),
     (Table::LoadBalancer, "health_check", Table::HealthCheck),
+    (Table::LogicalSwitch, "qos_rules", Table::Qos),
 ];
 
 /// Set columns of weak references that units fill by memberships: holder, column,

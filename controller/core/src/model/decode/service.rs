@@ -152,6 +152,7 @@ impl Decoder {
         });
         ServiceSpec {
             uid: meta.uid.clone(),
+            labels: meta.labels.clone(),
             cluster_ips: if meta.labels.contains_key(PROXY_NAME) { Box::default() } else { ips(cluster_ips) },
             ingress_ips: ips(ingress.filter_map(|ingress| ingress.ip)),
             rule_ips: ips(rules.flat_map(|list| list.split(','))),

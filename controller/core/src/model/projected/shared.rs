@@ -25,6 +25,12 @@ pub(crate) enum SharedUnit {
     FloatingIps(Arc<str>),
     /// Gratuitous ARP for the NAT addresses of a VPC in an external subnet.
     Announce(Arc<str>, Arc<str>),
+    /// The Subnet of all service links.
+    LinkSubnet,
+    /// The addresses that a namespace's pods have in the default VPC, for links that admit them.
+    LinkClients(Arc<str>),
+    /// The load balancers by which service links reach a Service, by namespace and name.
+    SharedService(Arc<str>, Arc<str>),
 }
 
 /// What the VIPs of one `Load_Balancer` row have in common.

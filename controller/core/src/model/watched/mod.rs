@@ -308,7 +308,7 @@ pub type Vip = Custom<crds::VipSpec, crds::VipStatus>;
 pub type ProviderNetwork = Custom<crds::ProviderNetworkSpec, crds::ProviderNetworkStatus>;
 
 /// OvnEip.
-pub type OvnEip = Custom<crds::OvnEipSpec, crds::OvnEipStatus>;
+pub(crate) type OvnEip = Custom<Extended<crds::OvnEipSpec, crds::spec::OvnEipFields>, crds::OvnEipStatus>;
 /// Vlan.
 pub type Vlan = Custom<crds::VlanSpec, crds::VlanStatus>;
 

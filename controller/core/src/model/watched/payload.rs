@@ -44,7 +44,18 @@ macro_rules! plain_payloads {
         })*
     };
 }
-plain_payloads!(Pod: node phase ready agent_image, Node: meta.labels internal_ips external_ips network_unavailable, Namespace:, Workload: image, Nad: kind, Vm:, Migration:);
+plain_payloads!(Pod: node phase ready agent_image, Node: meta.labels internal_ips external_ips network_unavailable, Workload: image, Nad: kind, Vm:, Migration:);
+
+impl Payload for Namespace {
+    fn meta(&self) -> &Meta {
+        &self.meta
+    }
+
+    /// Policies read the labels of kube-system, to find out whether they select the cluster's DNS.
+    fn same_input(&self, other: &Self) -> bool {
+        &*self.meta.name != "kube-system" || self.meta.labels == other.meta.labels
+    }
+}
 
 impl<S: PartialEq> Payload for Parsed<S> {
     fn meta(&self) -> &Meta {

@@ -55,6 +55,8 @@ pub struct NamedPort {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceSpec {
     pub(crate) uid: Arc<str>,
+    /// Its labels, which the listing of an exported Service copies.
+    pub(crate) labels: super::StringMap,
     /// Empty for headless and ExternalName Services, and for those of another proxy.
     pub(crate) cluster_ips: Box<[IpAddr]>,
     /// Addresses in `status.loadBalancer`.

@@ -73,6 +73,7 @@ fn network(old: &TenantNetworkSpec, new: &TenantNetworkSpec) -> Class {
     let is_within = |inner: &TenantNetworkSpec, outer: &TenantNetworkSpec| {
         inner.peers.iter().all(|peer| outer.peers.contains(peer))
             && inner.shared_with.iter().all(|namespace| outer.shared_with.contains(namespace))
+            && inner.exported_services.iter().all(|name| outer.exported_services.contains(name))
             && inner.external <= outer.external
             && inner.nat_outgoing <= outer.nat_outgoing
     };

@@ -21,10 +21,23 @@ pub(crate) enum Change {
     Deleted(ObjectRef),
 }
 
+/// The merge patch of a server-side apply, which removes the fields that its manager no longer states.
+fn with_removals(mut body: Value, former: &Value) -> Value {
+    if let Some(fields) = body.as_object_mut() {
+        for (name, former) in former.as_object().into_iter().flatten() {
+            let field = fields.entry(name).or_insert(Value::Null);
+            *field = with_removals(field.take(), former);
+        }
+    }
+    body
+}
+
 /// The server. A value: clone it to branch off.
 #[derive(Clone, Default)]
 pub(crate) struct Api {
     objects: BTreeMap<ObjectRef, Value>,
+    /// What the controller last applied to each object.
+    applied: BTreeMap<ObjectRef, Value>,
     /// Everything that happened, per kind: what watches deliver, in this order.
     pub(crate) log: BTreeMap<Kind, Vec<Change>>,
     version: u64,
@@ -156,6 +169,7 @@ impl Api {
             }
             KubeWrite::Apply { object, uid, body } => {
                 self.writes.push(format!("apply {object}"));
+                let former = self.applied.insert(object.clone(), body.clone()).unwrap_or_default();
                 let Some(value) = self.objects.get(object) else {
                     return if uid.is_some() {
                         Err(KubeError::Gone)
@@ -166,7 +180,7 @@ impl Api {
                 if uid.as_ref().is_some_and(|uid| value["metadata"]["uid"] != **uid) {
                     return Err(KubeError::Gone);
                 }
-                self.edit(object, body.clone());
+                self.edit(object, with_removals(body.clone(), &former));
                 Ok(())
             }
             KubeWrite::Delete { object, uid } => {

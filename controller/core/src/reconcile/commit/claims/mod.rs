@@ -16,7 +16,7 @@ use ipnet::IpNet;
 use ovsdb::{Atom, Row, Value};
 
 use crate::compile::rows::{self, policy_key, route_key};
-use crate::compile::{bfd, querier, u2o, vip};
+use crate::compile::{bandwidth, bfd, querier, u2o, vip};
 use crate::model::compiled::{RowKey, SECURITY_GROUP, Table};
 use crate::model::io::Config;
 
@@ -66,6 +66,7 @@ pub(crate) fn natural_key(table: Table, row: &Row, holder: Option<Holder<'_>>) -
         Table::HaChassis => rows::ha_chassis_key(parent?, row.str("chassis_name")?).into(),
         Table::Bfd => rows::bfd_key(row.str("logical_port")?, row.str("dst_ip")?).into(),
         Table::ChassisTemplateVar => row.str("chassis")?.into(),
+        Table::Qos => bandwidth::key(parent?, text("direction"), row.i64("priority")?, text("match")).into(),
         Table::MeterBand => parent?.into(),
         Table::Nat => rows::nat_key(parent?, text("type"), text("external_ip"), text("logical_ip")).into(),
         Table::HealthCheck => format!("{}|{}", parent?, text("vip")).into(),
@@ -88,7 +89,7 @@ pub(crate) fn claim(config: &Config, table: Table, row: &Row, holder: Option<Hol
         return true;
     }
     match table {
-        Table::NbGlobal | Table::Nat | Table::HealthCheck => false,
+        Table::NbGlobal | Table::Nat | Table::HealthCheck | Table::Qos => false,
         Table::LogicalRouter => row.vendor(),
         Table::LogicalSwitch => row.vendor() && (is_switch(config, row.name()) || row.external()),
         Table::LogicalRouterPort => router_port(config, &row, parent),

@@ -1,8 +1,9 @@
-//! The rows of SecurityGroups, NAT and load balancer rules, and gateways.
+//! The rows of SecurityGroups, NAT and load balancer rules, gateways and service links.
 
 use super::TaggedRow;
 use crate::compile::gateway::{EGRESS_ID, NAT_ID};
 use crate::compile::rows::RULE_OWNER;
+use crate::compile::service_link;
 use crate::model::compiled::{SECURITY_GROUP, Table};
 
 /// Kube-OVN's NAT rows look like those added by hand. They get Weir's mark when a rule adopts them.
@@ -12,13 +13,15 @@ pub(super) fn claim(table: Table, row: &TaggedRow<'_>, parent: Option<&str>) -> 
     let of_rule = || row.is(RULE_OWNER.0, RULE_OWNER.1);
     match table {
         Table::PortGroup => of_gateway() || (of_group() && row.vendor() && row.is("type", "security_group")),
-        Table::AddressSet => of_gateway() || of_group(),
+        Table::AddressSet => {
+            of_gateway() || of_group() || row.is(service_link::OWNER.0, service_link::OWNER.1)
+        }
         Table::Acl => {
             parent.is_some_and(|group| group.starts_with(SECURITY_GROUP) && row.is("parent", group))
         }
         Table::Policy => of_gateway() || of_rule(),
         Table::Bfd => of_gateway(),
-        Table::Nat | Table::LoadBalancer => of_rule(),
+        Table::Nat | Table::LoadBalancer | Table::Qos => of_rule(),
         Table::HealthCheck => of_rule() || row.id("switch_lb_subnet").is_some(),
         _ => false,
     }

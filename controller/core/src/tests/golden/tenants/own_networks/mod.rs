@@ -3,6 +3,7 @@
 mod addresses;
 mod consent;
 mod fairness;
+mod links;
 mod probes;
 
 use rstest::rstest;

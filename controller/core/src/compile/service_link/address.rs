@@ -1,0 +1,65 @@
+//! The Vip that holds a link's addresses in the default VPC. It also tells the nodes about the link, since no tenant
+//! can write it.
+
+use std::sync::Arc;
+
+use crds::keys;
+use crds::service_link::{ExportedPort, SUBNET, VIP_PREFIX};
+use serde_json::json;
+
+use crate::compile::generated::Generated;
+use crate::compile::report::{Outcome, pending, problem};
+use crate::compile::view::View;
+use crate::model::compiled::{Facts, Kind, ObjectRef};
+use crate::model::projected::{Allocation, AllocationStatus};
+use crate::model::watched::{Vip, Vpc};
+
+fn name(vpc: &Vpc) -> String {
+    format!("{VIP_PREFIX}{}", vpc.meta.name)
+}
+
+/// The link's addresses. While it has none, this asks for them.
+pub(super) fn allocate(
+    view: &dyn View,
+    vpc: &Vpc,
+    generated: &mut Generated<'_>,
+    facts: &mut Facts,
+) -> Outcome<Arc<Allocation>> {
+    let name = name(vpc);
+    let stored = view.stores().named::<Vip>(&name);
+    let is_own = stored.is_some_and(|vip| vip.meta.owners.iter().any(|owner| owner.uid == vpc.meta.uid));
+    let vip = view.vip(&name).filter(|vip| is_own && !vip.deleting);
+    if let Some(allocation) = vip.as_ref().and_then(|vip| vip.lease.clone()) {
+        return Ok(allocation);
+    }
+    keep(vpc, node(view, vpc).map_or("", |node| node), &[], generated, facts)?;
+    match vip.map(|vip| view.lease(&vip.port)) {
+        Some(AllocationStatus::Refused(reason, message)) => {
+            problem(&reason, format!("Vip {name}: {message}"))
+        }
+        _ => pending("allocating the address of its service link"),
+    }
+}
+
+/// The node that carries the link now.
+pub(super) fn node<'a>(view: &'a dyn View, vpc: &Vpc) -> Option<&'a Arc<str>> {
+    view.stores().named::<Vip>(&name(vpc))?.meta.annotations.get(keys::SERVICE_LINK_NODE)
+}
+
+/// States the Vip.
+pub(super) fn keep(
+    vpc: &Vpc,
+    node: &str,
+    ports: &[ExportedPort],
+    generated: &mut Generated<'_>,
+    facts: &mut Facts,
+) -> Outcome {
+    let body = json!({
+        "metadata": {
+            "labels": { keys::SERVICE_LINK_LABEL: "true" },
+            "annotations": { keys::SERVICE_LINK_NODE: node, keys::SERVICE_LINK_PORTS: json!(ports).to_string() },
+        },
+        "spec": { "subnet": SUBNET },
+    });
+    generated.apply(facts, ObjectRef::cluster(Kind::Vip, name(vpc)), body)
+}

@@ -1,0 +1,63 @@
+//! The endpoints of a Service that a link leads to.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+
+use crate::compile::lookup::pods;
+use crate::compile::view::View;
+use crate::model::watched::{Endpoint, NamedPort, Parsed, ServiceSpec};
+
+pub(super) struct Backend<'a> {
+    pub(super) endpoint: &'a Endpoint,
+    pub(super) ports: &'a [NamedPort],
+    pub(super) place: Place,
+}
+
+/// Where an endpoint is, as seen from one VPC.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Place {
+    /// It is a pod of the Service's namespace in that VPC.
+    Inside,
+    /// It is a pod in another network.
+    Elsewhere,
+    /// It is on the host network, outside the cluster, or a pod that is gone.
+    Unknown,
+}
+
+pub(super) fn of<'a>(view: &'a dyn View, service: &Parsed<ServiceSpec>, vpc: &str) -> Vec<Backend<'a>> {
+    let namespace = &service.meta.namespace;
+    let place = |endpoint: &Endpoint| match &endpoint.pod {
+        Some(pod) if pods::addresses_in(view, namespace, pod, vpc).contains(&endpoint.ip) => Place::Inside,
+        Some(pod) if !pods::allocations(view, namespace, pod).is_empty() => Place::Elsewhere,
+        _ => Place::Unknown,
+    };
+    let mut backends = Vec::new();
+    for slice in view.stores().endpoints(namespace, &service.meta.name) {
+        let ports = &slice.ports;
+        backends.extend(slice.endpoints.iter().map(|endpoint| Backend {
+            endpoint,
+            ports,
+            place: place(endpoint),
+        }));
+    }
+    // While an endpoint moves between slices, both have it.
+    backends.sort_by_key(|backend| (backend.endpoint.ip, !backend.endpoint.ready));
+    backends.dedup_by_key(|backend| (backend.endpoint.ip, backend.ports));
+    backends
+}
+
+/// The ready backends of a VIP, or the draining ones if none is ready.
+pub(super) fn serving(backends: &[Backend<'_>], vip: IpAddr, port: &NamedPort) -> BTreeSet<SocketAddr> {
+    let targets = |is_usable: fn(&Endpoint) -> bool| -> BTreeSet<SocketAddr> {
+        let usable =
+            backends.iter().filter(|it| it.endpoint.ip.is_ipv4() == vip.is_ipv4() && is_usable(it.endpoint));
+        let target = |backend: &Backend<'_>| {
+            let same =
+                backend.ports.iter().find(|it| it.name == port.name && it.protocol == port.protocol)?;
+            Some(SocketAddr::new(backend.endpoint.ip, same.port))
+        };
+        usable.filter_map(target).collect()
+    };
+    let ready = targets(|endpoint| endpoint.ready);
+    if ready.is_empty() { targets(|endpoint| endpoint.draining) } else { ready }
+}

@@ -1,0 +1,84 @@
+//! The load balancers of link routers.
+
+use std::net::SocketAddr;
+
+use crds::service_link::ROUTER_PREFIX;
+use ovsdb::Value;
+
+use super::Link;
+use crate::compile::view::View;
+use crate::compile::{balancer, rows};
+use crate::model::compiled::{EntryFact, Facts, MemberFact, RowKey, Table};
+use crate::model::watched::{Parsed, Protocol, ServiceSpec};
+
+pub(super) struct LinkBalancer {
+    row: RowKey,
+    protocol: Protocol,
+    /// Each client gets one backend.
+    affinity: bool,
+    /// OVN moves the flows of a removed backend. For a Service's own VIP, the daemons do that.
+    flushes: bool,
+}
+
+impl LinkBalancer {
+    /// A row of one link.
+    pub(super) fn own(link: &Link<'_>, protocol: Protocol, affinity: bool) -> Self {
+        let suffix = if affinity { "_affinity" } else { "" };
+        let name = format!("{ROUTER_PREFIX}{}_{}{suffix}", link.name(), protocol.name());
+        Self {
+            row: RowKey::new(Table::LoadBalancer, name),
+            protocol,
+            affinity,
+            flushes: protocol == Protocol::Udp,
+        }
+    }
+
+    /// The row of a shared Service. All links use it, so a change of an endpoint is one write.
+    pub(super) fn shared(service: &Parsed<ServiceSpec>, protocol: Protocol) -> Self {
+        let name =
+            format!("weir_shared_{}_{}_{}", service.meta.namespace, service.meta.name, protocol.name());
+        let affinity = service.spec.affinity.is_some();
+        Self { row: RowKey::new(Table::LoadBalancer, name), protocol, affinity, flushes: false }
+    }
+
+    /// Adds a VIP, and the row unless the unit has it.
+    pub(super) fn serve(
+        &self,
+        view: &dyn View,
+        vip: SocketAddr,
+        backends: impl IntoIterator<Item = SocketAddr>,
+        facts: &mut Facts,
+    ) {
+        facts.entries.push(entry(self.row.clone(), vip, backends));
+        if facts.rows.iter().any(|fact| fact.row == self.row) {
+            return;
+        }
+        let hashed = if self.affinity { balancer::client_fields(view) } else { Vec::new() };
+        rows::root(Table::LoadBalancer, &self.row.key)
+            .whole("protocol", Value::optional(Some(self.protocol.name())))
+            .whole("selection_fields", Value::strings(hashed))
+            .keys(
+                "options",
+                [("reject", "true")].into_iter().chain(self.flushes.then_some(("ct_flush", "true"))),
+            )
+            .ids(&[rows::RULE_OWNER])
+            .add(facts);
+    }
+
+    pub(super) fn attach(self, link: &Link<'_>, facts: &mut Facts) -> Self {
+        let member = MemberFact { row: link.router(), column: "load_balancer", element: self.row.clone() };
+        if !facts.members.contains(&member) {
+            facts.members.push(member);
+        }
+        self
+    }
+}
+
+pub(super) fn entry(
+    row: RowKey,
+    vip: SocketAddr,
+    backends: impl IntoIterator<Item = SocketAddr>,
+) -> EntryFact {
+    let backends = Vec::from_iter(backends.into_iter().map(|backend| backend.to_string()));
+    EntryFact { row, key: vip.to_string().into(), value: Some(backends.join(",").into()) }
+}

@@ -1,0 +1,55 @@
+//! The clients in the default VPC that may reach exported Services.
+
+use std::sync::Arc;
+
+use crds::spec::ExportClients;
+
+use super::{Link, filters, settings};
+use crate::compile::acl::Addresses;
+use crate::compile::lookup::pods;
+use crate::compile::report::{Outcome, invalid};
+use crate::compile::view::View;
+use crate::compile::{rows, steering};
+use crate::model::compiled::{Facts, LINK_SET};
+use crate::model::projected::SharedUnit;
+use crate::model::strings::digest;
+
+fn sets(namespace: &str) -> String {
+    format!("{LINK_SET}clients_{}", digest(&namespace))
+}
+
+pub(super) fn check(clients: &ExportClients) -> Outcome {
+    if let Some(name) = clients.namespaces.iter().find(|name| !settings::is_label(name.trim())) {
+        return invalid(format!("serviceLink.exportTo.namespaces: {name:?} is not the name of a namespace"));
+    }
+    match clients.cidrs.iter().find(|text| rows::parse_net(text).is_none()) {
+        Some(text) => invalid(format!("serviceLink.exportTo.cidrs: {text:?} is not a CIDR")),
+        None => Ok(()),
+    }
+}
+
+/// The addresses of a link's clients.
+pub(super) fn addresses(link: &Link<'_>, facts: &mut Facts) -> Addresses {
+    let clients = &link.settings.export_to;
+    let mut addresses = Addresses::default();
+    for namespace in clients.namespaces.iter().map(|name| name.trim()) {
+        rows::need(facts, SharedUnit::LinkClients(namespace.into()));
+        addresses.sets.insert(sets(namespace));
+    }
+    addresses.cidrs.extend(clients.cidrs.iter().filter_map(|text| rows::parse_net(text)));
+    if clients.host_network {
+        // The daemons give a node's own connections its join address, and keep forwarded ones from getting it.
+        addresses.cidrs.extend(steering::cidrs(link.view, &link.view.config().node_switch));
+    }
+    addresses
+}
+
+/// The unit of [`SharedUnit::LinkClients`]. An address in another VPC could be anyone's in the default VPC.
+pub(in crate::compile) fn compile(view: &dyn View, namespace: &Arc<str>, facts: &mut Facts) {
+    let sets = sets(namespace);
+    filters::address_sets(&sets, facts);
+    for pod in view.stores().pods_in(namespace) {
+        let addresses = pods::addresses_in(view, namespace, &pod, &view.config().cluster_router);
+        facts.entries.extend(addresses.into_iter().map(|ip| rows::address(&sets, ip)));
+    }
+}

@@ -1,0 +1,117 @@
+//! The DNS server of a link. Its pods run in the default VPC, where they reach the API server and the cluster's DNS.
+//! The link serves them at the address that pods have in their resolv.conf.
+
+pub(crate) mod peers;
+mod workload;
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+
+use crds::spec::LinkDns;
+
+use super::balancers::LinkBalancer;
+use super::{Link, settings};
+use crate::compile::generated::{self, Generated};
+use crate::compile::lookup::pods;
+use crate::compile::report::{Outcome, invalid, pending, problem};
+use crate::compile::view::View;
+use crate::model::compiled::{Facts, Kind, ObjectRef};
+use crate::model::strings::digest;
+use crate::model::watched::{Object, Parsed, Pod, Protocol, ServiceSpec};
+use crate::stores::SYSTEM_NAMESPACE;
+
+pub(super) const PORT: u16 = 53;
+/// The name of the cluster's DNS Service, and the value of its pods' label `k8s-app`.
+const CLUSTER_DNS: &str = "kube-dns";
+
+pub(super) fn check(view: &dyn View, dns: &LinkDns) -> Outcome {
+    domain(dns)?;
+    addresses(view, dns)?;
+    image(view, dns).map(drop)
+}
+
+fn domain(dns: &LinkDns) -> Outcome<String> {
+    let domain =
+        dns.cluster_domain.as_deref().unwrap_or("cluster.local").trim().trim_end_matches('.').to_lowercase();
+    if !domain.split('.').all(settings::is_label) {
+        return invalid(format!("serviceLink.dns.clusterDomain: {domain:?} is not a domain name"));
+    }
+    Ok(domain)
+}
+
+fn addresses(view: &dyn View, dns: &LinkDns) -> Outcome<Vec<IpAddr>> {
+    if dns.addresses.is_empty() {
+        return match view.stores().find::<Parsed<ServiceSpec>>(SYSTEM_NAMESPACE, CLUSTER_DNS) {
+            Some(service) => Ok(service.spec.cluster_ips.to_vec()),
+            None => problem(
+                "NotFound",
+                "Service kube-system/kube-dns does not exist; set serviceLink.dns.addresses",
+            ),
+        };
+    }
+    let parse = |text: &String| {
+        text.trim()
+            .parse()
+            .or_else(|_| invalid(format!("serviceLink.dns.addresses: {text:?} is not an IP address")))
+    };
+    dns.addresses.iter().map(parse).collect()
+}
+
+fn image<'a>(view: &'a dyn View, dns: &'a LinkDns) -> Outcome<&'a str> {
+    if let Some(image) = dns.image.as_deref().map(str::trim).filter(|image| !image.is_empty()) {
+        return Ok(image);
+    }
+    match view.stores().object(&ObjectRef::namespaced(Kind::Deployment, SYSTEM_NAMESPACE, "coredns")) {
+        Some(Object::Workload(_, cluster)) => Ok(&cluster.image),
+        _ => problem("NotFound", "Deployment kube-system/coredns does not exist; set serviceLink.dns.image"),
+    }
+}
+
+/// Runs the server if the link has one, and adds its addresses to `vips`.
+pub(super) fn serve(
+    link: &Link<'_>,
+    vips: &mut BTreeSet<IpAddr>,
+    generated: &mut Generated<'_>,
+    facts: &mut Facts,
+) -> Outcome {
+    let Some(dns) = &link.settings.dns else { return Ok(()) };
+    let view = link.view;
+    let namespace = &view.config().namespace;
+    let name = format!("weir-dns-{:.36}-{:.6}", link.name().replace('.', "-"), digest(link.name()));
+    let object = ObjectRef::namespaced(Kind::Deployment, namespace.clone(), name);
+    // A running server outlasts a mistake in its settings.
+    generated.retain(object.clone());
+    vips.extend(link.usable("the DNS server", &addresses(view, dns)?)?);
+    let mut ready = generated::pods(view, namespace, &link.vpc.meta);
+    ready.retain(|pod| pod.ready);
+    // Kubernetes needs most of a minute to notice that a pod's node has failed.
+    let is_reachable = |pod: &Pod| view.node(&pod.node).is_some_and(|node| !node.silent);
+    if ready.iter().any(|pod| is_reachable(pod)) {
+        ready.retain(|pod| is_reachable(pod));
+    }
+    let servers: BTreeSet<IpAddr> = ready
+        .iter()
+        .flat_map(|pod| pods::addresses_in(view, namespace, &pod.meta.name, &view.config().cluster_router))
+        .collect();
+    for protocol in [Protocol::Tcp, Protocol::Udp] {
+        for vip in vips.iter() {
+            let backends = servers
+                .iter()
+                .filter(|ip| ip.is_ipv4() == vip.is_ipv4())
+                .map(|ip| SocketAddr::new(*ip, PORT));
+            LinkBalancer::own(link, protocol, false).attach(link, facts).serve(
+                view,
+                SocketAddr::new(*vip, PORT),
+                backends,
+                facts,
+            );
+        }
+    }
+    generated.apply(facts, object.clone(), workload::deployment(link, dns, &object.name)?)?;
+    if servers.is_empty() {
+        return pending(format!(
+            "its DNS server, {object}, has no ready pod yet; it needs the chart value tenantNetworks.enabled"
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,94 @@
+//! The Deployment of a link's DNS server.
+
+use std::collections::BTreeSet;
+
+use crds::keys;
+use crds::spec::LinkDns;
+use serde_json::{Value, json};
+
+use crate::compile::report::Outcome;
+use crate::compile::service_link::{Link, settings};
+use crate::compile::vpc_dns;
+
+/// The pod's own resolver is the cluster's DNS.
+const FORWARD: &str = "forward . /etc/resolv.conf {\n        max_concurrent 200\n    }";
+
+/// Answers for the VPC's namespaces and the shared Services. The cluster's other names do not exist.
+fn corefile(link: &Link<'_>, dns: &LinkDns) -> Outcome<String> {
+    let domain = super::domain(dns)?;
+    let namespaces = vpc_dns::namespaces(link.view, link.name());
+    // A resolver gives up its search list after any other error.
+    let outside = if dns.outside_names == Some(false) {
+        "template ANY ANY {\n        rcode NXDOMAIN\n    }"
+    } else {
+        FORWARD
+    };
+    let mut text = format!(
+        "{domain} in-addr.arpa ip6.arpa {{
+    errors
+    ready
+    health {{
+        lameduck 5s
+    }}
+    kubernetes {{
+        namespaces {namespaces}
+        pods insecure
+    }}
+    loadbalance
+}}
+. {{
+    cache 30
+    {outside}
+}}
+"
+    );
+    let shared =
+        BTreeSet::from_iter(link.settings.shared_services.iter().filter_map(|it| settings::reference(it)));
+    let zones =
+        Vec::from_iter(shared.iter().map(|(namespace, name)| format!("{name}.{namespace}.svc.{domain}")));
+    if !zones.is_empty() {
+        text += &format!("{} {{\n    cache 5\n    {FORWARD}\n}}\n", zones.join(" "));
+    }
+    Ok(text)
+}
+
+pub(super) fn deployment(link: &Link<'_>, dns: &LinkDns, name: &str) -> Outcome<Value> {
+    let selector = json!({ "matchLabels": { "k8s-app": name } });
+    let container = json!({
+        "name": "coredns",
+        "image": super::image(link.view, dns)?,
+        "imagePullPolicy": "IfNotPresent",
+        "args": ["-conf", "/etc/coredns/Corefile"],
+        "resources": { "requests": { "cpu": "10m", "memory": "70Mi" } },
+        "readinessProbe": { "httpGet": { "path": "/ready", "port": 8181 }, "periodSeconds": 3, "timeoutSeconds": 3 },
+        "securityContext": {
+            "allowPrivilegeEscalation": false,
+            "readOnlyRootFilesystem": true,
+            "capabilities": { "add": ["NET_BIND_SERVICE"], "drop": ["ALL"] },
+        },
+        "volumeMounts": [{ "name": "config", "mountPath": "/etc/coredns", "readOnly": true }],
+    });
+    let template = json!({
+        "metadata": {
+            "labels": { "k8s-app": name, keys::SERVICE_LINK_LABEL: "dns", keys::OWNER_UID_LABEL: link.vpc.meta.uid },
+            "annotations": { keys::COREFILE: corefile(link, dns)? },
+        },
+        "spec": {
+            "serviceAccountName": "weir-tenant-dns",
+            "nodeSelector": { "kubernetes.io/os": "linux" },
+            "topologySpreadConstraints": [{
+                "maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "ScheduleAnyway",
+                "labelSelector": selector,
+            }],
+            "containers": [container],
+            "volumes": [{ "name": "config", "downwardAPI": { "items": [{
+                "path": "Corefile",
+                "fieldRef": { "fieldPath": format!("metadata.annotations['{}']", keys::COREFILE) },
+            }] } }],
+        },
+    });
+    Ok(json!({
+        "metadata": { "labels": { keys::SERVICE_LINK_LABEL: "dns" } },
+        "spec": { "replicas": dns.replicas.unwrap_or(1), "selector": selector, "template": template },
+    }))
+}

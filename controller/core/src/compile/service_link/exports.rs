@@ -1,0 +1,197 @@
+//! Services of the VPC that clients in the default VPC may reach.
+//!
+//! Pod addresses are ambiguous there, so each port of a Service and of its pods gets a port of the link's address.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+
+use crds::service_link::ExportedPort;
+use crds::spec::ExportClients;
+
+use super::backends::{self, Backend, Place};
+use super::balancers::{self, LinkBalancer};
+use super::listing::{self, ListedPod};
+use super::{Link, ports, settings};
+use crate::compile::generated::Generated;
+use crate::compile::report::{Outcome, Problem, problem};
+use crate::model::compiled::Facts;
+use crate::model::projected::Balancer;
+use crate::model::watched::{NamedPort, Parsed, Protocol, ServiceSpec};
+
+/// The most ports of a link's Services, and of their endpoints. They bound what a tenant adds to the default VPC and to
+/// the link's node.
+const MOST_SERVICE_PORTS: usize = 128;
+const MOST_ENDPOINT_PORTS: usize = 1024;
+
+#[derive(Default)]
+pub(super) struct Exports {
+    pub(super) ports: Vec<ExportedPort>,
+    /// The addresses of the Services' pods.
+    pub(super) backends: BTreeSet<IpAddr>,
+    /// Each with the namespace of its Service.
+    pub(super) problems: Vec<(String, Problem)>,
+}
+
+struct Export<'a> {
+    /// `NAMESPACE/NAME`.
+    name: &'a str,
+    service: &'a Parsed<ServiceSpec>,
+    backends: Vec<Backend<'a>>,
+}
+
+/// Names a port: its Service, its pod if it is a pod's, its protocol and its number.
+type Key<'a> = (&'a str, Option<&'a str>, Protocol, u16);
+
+impl<'a> Export<'a> {
+    fn find(link: &Link<'a>, name: &'a str) -> Outcome<Self> {
+        let service = settings::service(link.view, "exportedServices", name)?;
+        let refuse = |why: &str| problem("NotAllowed", format!("Service {name} is not exported: {why}"));
+        if link.settings.export_to == ExportClients::default() {
+            return refuse("serviceLink.exportTo, which an administrator sets, names no clients");
+        }
+        if service.spec.ports.is_empty() {
+            return refuse("it has no ports");
+        }
+        let mut backends = backends::of(link.view, service, link.name());
+        let is_foreign = |it: &Backend<'_>| it.place == Place::Elsewhere || it.endpoint.pod.is_none();
+        if let Some(backend) = backends.iter().find(|it| is_foreign(it)) {
+            return refuse(&format!("its endpoint {} is not a pod in this network", backend.endpoint.ip));
+        }
+        backends.retain(|backend| backend.place == Place::Inside);
+        Ok(Self { name, service, backends })
+    }
+
+    fn key(&self, backend: Option<&Backend<'a>>, port: &NamedPort) -> Key<'a> {
+        (self.name, backend.and_then(|backend| backend.endpoint.pod.as_deref()), port.protocol, port.port)
+    }
+
+    fn service_keys(&self) -> impl Iterator<Item = Key<'a>> {
+        self.service.spec.ports.iter().map(|port| self.key(None, port))
+    }
+
+    fn pod_keys(&self) -> impl Iterator<Item = Key<'a>> {
+        self.backends
+            .iter()
+            .flat_map(|backend| backend.ports.iter().map(|port| self.key(Some(backend), port)))
+    }
+
+    /// Makes the ClusterIPs work in the default VPC.
+    fn serve_cluster_ips(
+        &self,
+        link: &Link<'_>,
+        numbers: &BTreeMap<Key<'a>, u16>,
+        facts: &mut Facts,
+    ) -> Vec<ExportedPort> {
+        let view = link.view;
+        let spec = &self.service.spec;
+        let mut exported = Vec::new();
+        // The default VPC may serve a Service without endpoints itself, to reject connections.
+        if self.backends.is_empty() && !view.stores().is_enclosed(&self.service.meta.namespace) {
+            return exported;
+        }
+        for (ip, port) in spec.cluster_ips.iter().flat_map(|ip| spec.ports.iter().map(|port| (*ip, port))) {
+            let number = numbers.get(&self.key(None, port)).copied();
+            let Some(target) = link.address_like(ip).zip(number).map(SocketAddr::from) else { continue };
+            let vip = SocketAddr::new(ip, port.port);
+            LinkBalancer::own(link, port.protocol, spec.affinity.is_some()).attach(link, facts).serve(
+                view,
+                target,
+                backends::serving(&self.backends, ip, port),
+                facts,
+            );
+            let default =
+                Balancer::standard(&view.config().cluster_router).find(|it| it.protocol == port.protocol);
+            let row = default.map(|balancer| balancer.shard_of(view, ip).row(view.config()));
+            facts.entries.extend(row.map(|row| balancers::entry(row, vip, [target])));
+            exported.push(ExportedPort::new(self.name, port.protocol.name(), vip, target));
+        }
+        exported
+    }
+
+    /// Makes each pod reachable by itself.
+    fn serve_pods(
+        &self,
+        link: &Link<'_>,
+        numbers: &BTreeMap<Key<'a>, u16>,
+        facts: &mut Facts,
+    ) -> Vec<ListedPod<'a>> {
+        let mut listed = Vec::new();
+        let mut served = BTreeSet::new();
+        for backend in &self.backends {
+            let Some(address) = link.address_like(backend.endpoint.ip) else { continue };
+            let mut ports = Vec::new();
+            for port in backend.ports {
+                let Some(number) = numbers.get(&self.key(Some(backend), port)).copied() else { continue };
+                let vip = SocketAddr::new(address, number);
+                // Several ports of a Service may have one target port.
+                if served.insert(vip) {
+                    let target = SocketAddr::new(backend.endpoint.ip, port.port);
+                    LinkBalancer::own(link, port.protocol, false).attach(link, facts).serve(
+                        link.view,
+                        vip,
+                        [target],
+                        facts,
+                    );
+                }
+                ports.push(NamedPort { port: number, ..port.clone() });
+            }
+            listed.push(ListedPod { endpoint: backend.endpoint, address, ports });
+        }
+        listed
+    }
+}
+
+pub(super) fn serve<'a>(
+    link: &Link<'a>,
+    entries: &'a [String],
+    generated: &mut Generated<'_>,
+    facts: &mut Facts,
+) -> Exports {
+    let mut exports = Exports::default();
+    let admitted = admit(link, entries, &mut exports.problems);
+    let mut numbers = ports::assign(admitted.iter().flat_map(Export::service_keys), ports::OF_SERVICES);
+    numbers.extend(ports::assign(admitted.iter().flat_map(Export::pod_keys), ports::OF_PODS));
+    for export in &admitted {
+        exports.backends.extend(export.backends.iter().map(|backend| backend.endpoint.ip));
+        exports.ports.extend(export.serve_cluster_ips(link, &numbers, facts));
+        let pods = export.serve_pods(link, &numbers, facts);
+        if let Err(problem) = listing::generate(link, export.service, &pods, generated, facts) {
+            exports.problems.push((export.service.meta.namespace.to_string(), problem));
+        }
+    }
+    exports
+}
+
+/// The Services that can be exported, in the order of the list, until the limits are reached.
+fn admit<'a>(
+    link: &Link<'a>,
+    entries: &'a [String],
+    problems: &mut Vec<(String, Problem)>,
+) -> Vec<Export<'a>> {
+    let mut admitted = Vec::new();
+    let mut seen = BTreeSet::new();
+    let mut service_ports = 0;
+    let mut endpoint_ports = 0;
+    for name in entries.iter().map(|entry| entry.trim()).filter(|name| seen.insert(*name)) {
+        let outcome = Export::find(link, name).and_then(|export| {
+            let of_services = service_ports + export.service_keys().count();
+            let of_endpoints = endpoint_ports + export.pod_keys().count();
+            if of_services > MOST_SERVICE_PORTS || of_endpoints > MOST_ENDPOINT_PORTS {
+                let limits =
+                    format!("{MOST_SERVICE_PORTS} ports of Services and {MOST_ENDPOINT_PORTS} of endpoints");
+                return problem(
+                    "QuotaExceeded",
+                    format!("Service {name} is not exported: a network exports at most {limits}"),
+                );
+            }
+            service_ports = of_services;
+            endpoint_ports = of_endpoints;
+            Ok(export)
+        });
+        match outcome {
+            Ok(export) => admitted.push(export),
+            Err(problem) => problems.push((name.split('/').next().unwrap_or_default().into(), problem)),
+        }
+    }
+    admitted
+}

@@ -1,0 +1,44 @@
+//! Tells flow records what lies behind the addresses of service links.
+
+use std::net::{IpAddr, SocketAddr};
+
+use crds::keys;
+use crds::service_link::{ExportedPort, INNER_ADDRESSES, SUBNET, VIP_PREFIX};
+
+use super::{dns, settings, shared};
+use crate::compile::view::View;
+use crate::model::watched::Vip;
+
+/// The other end of a connection that crosses a link.
+#[derive(Default)]
+pub(crate) struct FarEnd {
+    pub(crate) vpc: String,
+    /// The Service, as `NAMESPACE/NAME`, if the address and port are one's.
+    pub(crate) service: Option<String>,
+    /// It stands for the cluster's DNS.
+    pub(crate) is_dns: bool,
+}
+
+/// `vpc` is where the address was seen. `port` is set if it is the connection's destination.
+pub(crate) fn find(view: &dyn View, vpc: &str, ip: IpAddr, port: Option<u16>) -> Option<FarEnd> {
+    let default = &view.config().cluster_router;
+    if *vpc == **default {
+        let holder = view.holder(SUBNET, ip)?;
+        // A Vip's port is named like a pod's, with an empty namespace.
+        let vip = holder.strip_suffix('.')?;
+        let annotations = &view.stores().named::<Vip>(vip)?.meta.annotations;
+        let service = port.and_then(|port| {
+            let ports: Vec<ExportedPort> =
+                serde_json::from_str(annotations.get(keys::SERVICE_LINK_PORTS)?).ok()?;
+            Some(ports.into_iter().find(|it| it.target == SocketAddr::new(ip, port))?.service)
+        });
+        return Some(FarEnd { vpc: vip.strip_prefix(VIP_PREFIX)?.into(), service, is_dns: false });
+    }
+    let link = settings::of(view, vpc)?.1.service_link?;
+    let has_address =
+        |entry: &&str| shared::find(view, entry).is_ok_and(|it| it.spec.cluster_ips.contains(&ip));
+    let service = link.shared_services.iter().map(|entry| entry.trim()).find(has_address).map(String::from);
+    let is_dns = port == Some(dns::PORT) && dns::peers::addresses(view, vpc).contains(&ip);
+    let crosses = is_dns || service.is_some() || INNER_ADDRESSES.contains(&ip);
+    crosses.then(|| FarEnd { vpc: default.to_string(), service, is_dns })
+}

@@ -1,0 +1,91 @@
+//! What may cross a link. The rules are stateless, so taking access away also ends open connections.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use crds::names;
+use crds::net::Family;
+use crds::service_link::SUBNET;
+use ipnet::IpNet;
+use ovsdb::Value;
+
+use super::{Link, OWNER, clients, topology};
+use crate::compile::{acl, rows};
+use crate::model::compiled::{Facts, LINK_SET, RowKey, Table};
+use crate::model::strings::digest;
+
+/// The priority and action of the router policies. They rank above those of subnets and gateways.
+pub(super) const ALLOW: (i64, &str) = (31_002, "allow");
+pub(super) const DROP: (i64, &str) = (31_001, "drop");
+/// Matches the packets that the link router's load balancers have translated, but not their replies.
+const BALANCED: &str = "flags.force_snat_for_lb == 1";
+
+pub(super) fn policy(router: &RowKey, (priority, action): (i64, &str), matching: &str, facts: &mut Facts) {
+    rows::child(
+        Table::Policy,
+        &rows::policy_key(&router.key, priority, matching),
+        router.clone(),
+        "policies",
+    )
+    .whole("priority", Value::integer(priority))
+    .whole("match", Value::string(matching))
+    .whole("action", Value::string(action))
+    .ids(&[])
+    .add(facts);
+}
+
+/// Adds a pair of address sets that entries fill. Their common name starts with [`LINK_SET`].
+pub(super) fn address_sets(name: &str, facts: &mut Facts) {
+    for family in acl::FAMILIES {
+        rows::root(Table::AddressSet, &rows::address_set(name, family).key).ids(&[OWNER]).add(facts);
+    }
+}
+
+/// `vips` are the addresses that the VPC's pods may reach, and `backends` the pods of its exported Services.
+pub(super) fn add(link: &Link<'_>, vips: &BTreeSet<IpAddr>, backends: &BTreeSet<IpAddr>, facts: &mut Facts) {
+    outbound(link, &Vec::from_iter(vips.iter().copied().map(IpNet::from)), facts);
+    inbound(link, backends, facts);
+}
+
+fn outbound(link: &Link<'_>, vips: &[IpNet], facts: &mut Facts) {
+    let vpc = RowKey::new(Table::LogicalRouter, link.name().clone());
+    let switch = link.switch();
+    let from_vpc = format!("inport == {:?}", names::switch_port(&switch.key, &vpc.key));
+    let subnets = link.subnets.iter().map(|(name, _)| format!("{:?}", names::router_port(&vpc.key, name)));
+    let subnets = Vec::from_iter(subnets).join(", ");
+    for ip in link.address.ips() {
+        let family = Family::of(&ip);
+        let to = |nets: &[IpNet]| Some(format!("{}.dst == {}", acl::ip(family), acl::set_of(nets, family)?));
+        let own = IpNet::from(topology::inner_network(ip).addr());
+        let Some(to_link) = to(&[vips, &[own]].concat()) else { continue };
+        // Peers and hosts on an external network can send packets to the VPC's router too.
+        if !subnets.is_empty() {
+            policy(&vpc, ALLOW, &format!("inport == {{{subnets}}} && {to_link}"), facts);
+        }
+        policy(&vpc, DROP, &to_link, facts);
+        acl::row(&switch, "from-lport", (0, 1001), &format!("{from_vpc} && {to_link}"), "allow").add(facts);
+        // What still has a VIP after load balancing is for a port that the Service lacks.
+        if let Some(untranslated) = to(vips) {
+            policy(&link.router(), DROP, &untranslated, facts);
+        }
+    }
+    acl::row(&switch, "from-lport", (0, 1000), &format!("{from_vpc} && ip"), "drop").add(facts);
+}
+
+fn inbound(link: &Link<'_>, backends: &BTreeSet<IpAddr>, facts: &mut Facts) {
+    let router = link.router();
+    let requests = format!("inport == {:?} && {BALANCED}", names::router_port(&router.key, SUBNET));
+    policy(&router, DROP, &requests, facts);
+    // A change of an address set costs northd little, unlike one of a policy.
+    let sets = format!("{LINK_SET}backends_{}", digest(link.name()));
+    address_sets(&sets, facts);
+    facts.entries.extend(backends.iter().map(|ip| rows::address(&sets, *ip)));
+    let rule = acl::Rule {
+        sources: vec![clients::addresses(link, facts)],
+        destinations: vec![acl::Addresses { sets: [sets].into(), ..acl::Addresses::default() }],
+        ..acl::Rule::default()
+    };
+    for (_, matching) in rule.matches() {
+        policy(&router, ALLOW, &format!("{requests} && {matching}"), facts);
+    }
+}

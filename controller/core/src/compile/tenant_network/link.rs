@@ -1,0 +1,79 @@
+//! What a network's class grants it: a service link and bandwidth.
+
+use std::collections::BTreeSet;
+
+use crds::spec::VpcFields;
+
+use super::{Network, class, members};
+use crate::compile::report::{self, Outcome, pending, problem};
+use crate::compile::service_link;
+use crate::compile::view::View;
+use crate::model::compiled::Facts;
+use crate::model::watched::{TenantNetwork, VpcDns};
+
+/// The added fields of the network's Vpc, without its exports. Without a class, it keeps what it has.
+fn granted(view: &dyn View, network: &Network<'_>) -> VpcFields {
+    let mut fields = VpcFields::default();
+    if let Some(class) = view.stores().class(&network.object.meta.namespace) {
+        fields.service_link = class.spec.service_link.clone().filter(|_| network.object.spec.is_primary());
+        fields.external_bandwidth = class.spec.external_bandwidth.clone();
+    } else if let Some((_, current)) = service_link::settings::of(view, &network.name) {
+        fields.service_link = current.service_link;
+        fields.external_bandwidth = current.external_bandwidth;
+    }
+    if let Some(link) = &mut fields.service_link {
+        link.dns = network.has_dns().then(|| link.dns.take().unwrap_or_default());
+    }
+    fields
+}
+
+/// The added fields of the network's Vpc. The owner's exports come first, so that guests cannot displace them.
+pub(super) fn fields(view: &dyn View, network: &Network<'_>, namespaces: &BTreeSet<&str>) -> VpcFields {
+    let mut fields = granted(view, network);
+    if fields.service_link.is_none() {
+        return fields;
+    }
+    let reference = network.reference();
+    let guests =
+        namespaces.iter().filter(|name| ***name != *network.object.meta.namespace).filter_map(|name| {
+            let networks = view.stores().oldest::<TenantNetwork>(Some(name));
+            networks.into_iter().find(|guest| guest.spec.join == reference && guest.spec.is_primary())
+        });
+    for user in [network.object].into_iter().chain(guests) {
+        let names = user.spec.exported_services.iter();
+        fields.exported_services.extend(names.map(|name| format!("{}/{name}", user.meta.namespace)));
+    }
+    fields
+}
+
+/// Whether the link and its DNS server work; `None` for a network without a link.
+pub(super) fn ready(view: &dyn View, network: &Network<'_>) -> Option<Outcome> {
+    granted(view, network).service_link?;
+    let ready = service_link::state(view, &network.name).map(|state| state.ready);
+    Some(ready.unwrap_or_else(|| pending("creating its service link")))
+}
+
+/// Whether a VpcDns serves the network. One that exists stays until the link's DNS server can take over.
+pub(super) fn needs_vpc_dns(view: &dyn View, network: &Network<'_>) -> bool {
+    if granted(view, network).service_link.is_none() {
+        return network.has_dns();
+    }
+    network.has_dns()
+        && view.stores().named::<VpcDns>(&network.name).is_some()
+        && ready(view, network).is_some_and(|ready| ready.is_err())
+}
+
+/// States the condition `ServicesLinked` of a network, or of a guest's object.
+pub(super) fn report(view: &dyn View, object: &TenantNetwork, facts: &mut Facts) {
+    let problems = members::in_use(view, object).and_then(|network| {
+        if granted(view, &network).service_link.is_some() {
+            return Some(service_link::state(view, &network.name)?.problems(Some(&object.meta.namespace)));
+        }
+        let refusal: Outcome = problem(
+            class::NOT_ALLOWED,
+            "exportedServices needs a primary network whose class has serviceLink.exportTo",
+        );
+        (!object.spec.exported_services.is_empty()).then(|| Vec::from_iter(refusal.err()))
+    });
+    service_link::report(&report::reference(object), &object.meta.uid, problems, facts);
+}
