@@ -20,6 +20,7 @@ mod projection;
 mod reflect;
 mod refusal;
 pub(crate) mod rules;
+pub(crate) mod service_links;
 pub(crate) mod services;
 mod subscriptions;
 mod underlay;

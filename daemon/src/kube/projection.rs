@@ -12,6 +12,7 @@ use super::load_balancers::Layer2Address;
 use super::namespaces::NamespaceUid;
 use super::northd::NorthdView;
 use super::rules::Rule;
+use super::service_links::ServiceLink;
 use super::services::{EndpointSlice, ProxiedService, ProxyNode};
 use super::underlay::{
     ExternalGatewayView, OvnEipView, OwnNodeView, ProviderNetworkView, ServiceView, VlanView,
@@ -60,6 +61,7 @@ cluster_fact!(
     IpsecView,
     OvnEipView,
     Layer2Address,
+    ServiceLink,
     Resolver,
     SelectedPort,
     Firewall,

@@ -17,6 +17,7 @@ pub mod mtu;
 mod pause;
 pub mod reconcile;
 pub(crate) mod rerouted;
+pub(crate) mod service_links;
 pub(crate) mod tunnel_guard;
 pub mod underlay;
 pub mod underlay_lb;

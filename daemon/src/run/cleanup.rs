@@ -69,6 +69,10 @@ pub async fn run(flags: &Flags, host: HostNet) -> anyhow::Result<Vec<String>> {
         Ok(removed) => done.extend(removed.then(|| "removed the host firewall".to_owned())),
         Err(error) => left.push(format!("the host firewall: {error}")),
     }
+    match crate::node::service_links::remove().await {
+        Ok(removed) => done.extend(removed.then(|| "removed the rules for exported Services".to_owned())),
+        Err(error) => left.push(format!("the rules for exported Services: {error}")),
+    }
     match tunnel_guard::remove().await {
         Ok(removed) => {
             done.extend(removed.then(|| "removed the nftables rules for the tunnel port".to_owned()))

@@ -277,6 +277,10 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
         daemons: readiness.daemons.clone(),
     };
     tasks.keep("LoadBalancer address loop", layer2.run(changes.subscribe(), cancel.clone()));
+    tasks.keep(
+        "service link loop",
+        crate::node::service_links::run(parts.clone(), kube.clone(), cancel.clone()),
+    );
     let records = Records::new(options.enable_flow_records);
     let firewall = HostFirewall {
         context: parts.clone(),

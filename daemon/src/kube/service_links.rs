@@ -1,0 +1,42 @@
+//! Service links, from the Vips that the controller generates for them.
+
+use std::net::IpAddr;
+
+use crds::keys;
+use crds::service_link::ExportedPort;
+use kube::runtime::watcher::Config;
+use kube::{Api, Client};
+use serde_json::Value;
+use tokio_util::sync::CancellationToken;
+
+use super::cluster::resource;
+use super::reflect::Reflector;
+use super::views::{named, text};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ServiceLink {
+    /// Its addresses in the default VPC.
+    pub(crate) ips: Vec<IpAddr>,
+    pub(crate) ports: Vec<ExportedPort>,
+}
+
+impl ServiceLink {
+    pub(super) fn project(value: &Value) -> Result<Self, String> {
+        named(value)?;
+        let ports = value["metadata"]["annotations"][keys::SERVICE_LINK_PORTS].as_str().unwrap_or("[]");
+        Ok(Self {
+            ips: ["/status/v4ip", "/status/v6ip"]
+                .iter()
+                .filter_map(|at| text(value, at).parse().ok())
+                .collect(),
+            ports: serde_json::from_str(ports)
+                .map_err(|error| format!("{}: {error}", keys::SERVICE_LINK_PORTS))?,
+        })
+    }
+}
+
+/// Follows the Vips until cancelled.
+pub(crate) async fn follow(links: &Reflector<ServiceLink>, client: &Client, cancel: CancellationToken) {
+    let api = Api::all_with(client.clone(), &resource(crds::GROUP, crds::VERSION, "Vip", "vips"));
+    links.follow(api, Config::default().labels(keys::SERVICE_LINK_LABEL), cancel).await;
+}
