@@ -232,6 +232,11 @@ admissionPolicy:
   # null installs them on Kubernetes 1.30 and newer, which have that kind.
   enabled: null
 
+# Networks that tenants create, within the limits of a TenantNetworkClass.
+tenantNetworks:
+  # Install the account of their DNS servers, and turn on agent.probeProxy.
+  enabled: false
+
 # Records of allowed and denied connections, for `weir flows` and audit mode.
 flows:
   enabled: false

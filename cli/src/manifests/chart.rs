@@ -36,6 +36,7 @@ const TEMPLATES: &[(&str, &str)] = templates![
     "ovn-ic-server.yaml",
     "ovs-ovn.yaml",
     "speaker.yaml",
+    "tenant-dns.yaml",
     "tenant-roles.yaml",
     "webhook.yaml"
 ];

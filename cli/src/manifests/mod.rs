@@ -24,7 +24,7 @@ pub(crate) enum Part {
 }
 
 /// The templates that hold objects, in the order in which they are applied.
-pub(crate) const FILES: [(Part, &str); 13] = [
+pub(crate) const FILES: [(Part, &str); 14] = [
     (Part::Ovn, "node-certificates.yaml"),
     (Part::Ovn, "ovn-central.yaml"),
     (Part::Ovn, "ovs-ovn.yaml"),
@@ -34,6 +34,7 @@ pub(crate) const FILES: [(Part, &str); 13] = [
     (Part::KubeOvn, "kube-ovn-cni.yaml"),
     (Part::KubeOvn, "monitoring.yaml"),
     (Part::KubeOvn, "speaker.yaml"),
+    (Part::KubeOvn, "tenant-dns.yaml"),
     (Part::KubeOvn, "tenant-roles.yaml"),
     (Part::KubeOvn, "webhook.yaml"),
     (Part::KubeOvn, "flows.yaml"),

@@ -158,3 +158,8 @@ imagePullSecrets:
 {{- define "weir.memberValue" -}}
 {{ with .Values.ovn.nodeLabel }}{{ .value }}{{ else }}master{{ end }}
 {{- end }}
+
+{{- /* Not empty if tenants' primary networks are set up. The values of an earlier release have no `tenantNetworks`. */ -}}
+{{- define "weir.tenantNetworks" -}}
+{{- with .Values.tenantNetworks }}{{ if .enabled }}true{{ end }}{{ end -}}
+{{- end }}

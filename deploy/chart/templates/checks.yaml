@@ -29,6 +29,8 @@
 {{- if $net.secondary }}
   {{- if .Values.agent.kubeProxyReplacement }}
     {{- fail "agent.kubeProxyReplacement does not work with networking.secondary: Services on the nodes belong to the primary plugin" }}
+  {{- else if include "weir.tenantNetworks" . }}
+    {{- fail "tenantNetworks.enabled does not work with networking.secondary: secondary TenantNetworks need no set-up" }}
   {{- else if .Values.agent.probeProxy }}
     {{- fail "agent.probeProxy does not work with networking.secondary: the kubelet probes pods over the primary network" }}
   {{- else if include "weir.cniConfiguration" . }}

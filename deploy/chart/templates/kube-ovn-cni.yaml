@@ -185,7 +185,7 @@ spec:
             {{- if include "weir.cniConfiguration" . }}
             - --cni-conf-file=/etc/weir-cni/conflist
             {{- end }}
-            {{- if .Values.agent.probeProxy }}
+            {{- if or .Values.agent.probeProxy (include "weir.tenantNetworks" .) }}
             - --enable-tproxy=true
             {{- end }}
             {{- if .Values.agent.kubeProxyReplacement }}

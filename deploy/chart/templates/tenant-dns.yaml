@@ -1,0 +1,33 @@
+{{- if include "weir.tenantNetworks" . }}
+# The account of the DNS servers that the controller generates for service links.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: weir-tenant-dns
+  namespace: {{ quote .Release.Namespace }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: weir-tenant-dns
+rules:
+  - apiGroups: [""]
+    resources: [services, namespaces]
+    verbs: [list, watch]
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [list, watch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: weir-tenant-dns
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: weir-tenant-dns
+subjects:
+  - kind: ServiceAccount
+    name: weir-tenant-dns
+    namespace: {{ quote .Release.Namespace }}
+{{- end }}
