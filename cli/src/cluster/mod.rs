@@ -13,6 +13,7 @@ mod pods;
 pub(crate) mod pull;
 mod read;
 pub(crate) mod rpc;
+pub(crate) mod service_links;
 mod target;
 pub(crate) mod wait;
 pub(crate) mod workloads;

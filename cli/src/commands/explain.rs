@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use crds::keys;
+use crds::service_link::EXPORT_SUFFIX;
 use k8s_openapi::api::core::v1::{Event, Pod};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -164,6 +165,7 @@ fn summarize(cluster: &Cluster, recipient: &Recipient, subject: &Subject) -> Res
     if let Some(vip) = metadata.annotation(keys::LOAD_BALANCER_VIP) {
         load_balancer(cluster, vip, &mut lines)?;
     }
+    service_link(cluster, &object, &metadata, &mut lines)?;
     match &pod {
         Some(pod) => interfaces_of(pod, subject.nic.as_ref(), &mut lines),
         None if object.kind() == "VirtualMachine" => retained(cluster, &metadata, &mut lines)?,
@@ -187,7 +189,9 @@ fn summarize(cluster: &Cluster, recipient: &Recipient, subject: &Subject) -> Res
                 items(&answer["units"]).find_map(|unit| Some(unit["error"].as_str()?.to_owned()))
             });
             // These have no conditions to report a problem in.
-            if object.kind() == "NetworkPolicy" || object.0["spec"]["type"] == "LoadBalancer" {
+            if object.kind() == "NetworkPolicy"
+                || matches!(field(&object.0, "/spec/type"), "LoadBalancer" | "NodePort")
+            {
                 let mut events = items(&answer["units"]).flat_map(|unit| items(&unit["events"]));
                 problem = problem
                     .or_else(|| Some(field(events.find(|it| it["warning"] == true)?, "/message").to_owned()));
@@ -240,6 +244,35 @@ fn describe(object: &Object, lines: &mut Lines) {
         lines.extend([("External", status.external_ips), ("Namespaces", status.namespaces.join(", "))]);
         lines.push(("Peers", status.peers.join(", ")));
     }
+}
+
+/// The service link of a Vpc or TenantNetwork, or the one that exports a Service.
+fn service_link(cluster: &Cluster, object: &Object, metadata: &ObjectMeta, lines: &mut Lines) -> Result<()> {
+    let vpc = match object.kind() {
+        "Vpc" => metadata.name(),
+        "TenantNetwork" => field(&object.0, "/status/vpc"),
+        "Service" => metadata.annotation(keys::VPC).unwrap_or_default(),
+        _ => return Ok(()),
+    };
+    let Some(link) = cluster.service_links()?.into_iter().find(|link| link.vpc == vpc) else { return Ok(()) };
+    let Some(Object(vpc)) = cluster.find_any("vpcs.kubeovn.io", "", vpc)? else { return Ok(()) };
+    let texts = |list: &Value| Vec::from_iter(items(list).filter_map(Value::as_str).map(String::from));
+    let settings = &vpc["spec"]["serviceLink"];
+    let exported = texts(&vpc["spec"]["exportedServices"]);
+    if object.kind() != "Service" {
+        lines.push(("Shared", texts(&settings["sharedServices"]).join(", ")));
+        lines.push(("Exported", exported.join(", ")));
+    } else if exported.contains(&metadata.full_name()) {
+        lines.push(("Exported", format!("Service {}{EXPORT_SUFFIX} lists its pods", metadata.name())));
+    } else {
+        lines.push(("Exported", "no; only its own network reaches it".into()));
+        return Ok(());
+    }
+    let mut clients = ["namespaces", "cidrs"].map(|list| texts(&settings["exportTo"][list])).concat();
+    clients.extend((settings["exportTo"]["hostNetwork"] == true).then(|| "the host network".into()));
+    lines.push(("Clients", clients.join(", ")));
+    lines.push(("Link", format!("{} on node {}", link.addresses.join(" "), link.node)));
+    Ok(())
 }
 
 /// The addresses of a LoadBalancer Service, and who announces them.

@@ -112,8 +112,9 @@ struct Conditions {
 
 fn failed_condition(object: &Object) -> Option<Failing> {
     let WithConditions { metadata, status } = object.decode();
-    let has_failed =
-        |it: &Condition| matches!((&*it.r#type, &*it.status), ("Ready", "False") | ("Error", "True"));
+    let has_failed = |it: &Condition| {
+        matches!((&*it.r#type, &*it.status), ("Ready" | "ServicesLinked", "False") | ("Error", "True"))
+    };
     let Condition { node, reason, message, .. } = status.conditions.into_iter().find(has_failed)?;
     let message = if node.is_empty() { message } else { format!("node {node}: {message}") };
     Some(Failing::new(object.kind(), metadata.full_name(), &reason, &message))

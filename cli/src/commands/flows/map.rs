@@ -14,6 +14,7 @@ fn vertex(end: &End, vpc: &str) -> (String, String) {
         Some((kind, name)) => (kind.into(), format!("{}/{name}", end.namespace)),
         None if !end.namespace.is_empty() => ("Namespace".into(), end.namespace.clone()),
         None if !end.node.is_empty() => ("Node".into(), end.node.clone()),
+        None if !end.link_to.is_empty() => ("Vpc".into(), end.link_to.clone()),
         None => ("Outside".into(), vpc.into()),
     }
 }

@@ -105,6 +105,7 @@ fn name(end: &End) -> String {
         None if !pod.is_empty() => format!("{namespace}/{pod} ({address})"),
         None if !namespace.is_empty() => format!("namespace {namespace} ({address})"),
         None if !node.is_empty() => format!("node {node} ({address})"),
+        None if !end.link_to.is_empty() => format!("link to Vpc {} ({address})", end.link_to),
         None => address.clone(),
     }
 }

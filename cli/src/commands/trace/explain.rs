@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::logical::{Step, backends, between};
 use super::packet::{Packet, Protocol};
-use super::{Hop, Verdict, tenants};
+use super::{Hop, Verdict, service_link, tenants};
 use crate::cluster::database::NORTHBOUND;
 use crate::cluster::{Cluster, MetaExt};
 
@@ -37,6 +37,8 @@ pub(super) struct Outcome<'a> {
     pub(super) hops: Vec<Hop>,
     /// The logical switch port that the packet is delivered to.
     pub(super) target: Option<String>,
+    /// The router that hands the packet to a service link.
+    pub(super) to_link: Option<String>,
     /// The packet after load balancing.
     pub(super) received: Packet<'a>,
 }
@@ -74,17 +76,18 @@ impl<'a> Context<'a> {
     }
 
     /// Follows the steps up to the first verdict. Later ones belong to packets that OVN sends in response.
-    pub(super) fn explain(&self, packet: &Packet<'a>, steps: &[Step]) -> Result<Outcome<'a>> {
+    pub(super) fn explain<'p>(&self, packet: &Packet<'p>, steps: &[Step]) -> Result<Outcome<'p>> {
         let mut outcome = Outcome {
             verdict: Verdict::Unknown,
             summary: "unknown: the trace ends without a verdict".to_owned(),
             hops: Vec::new(),
             target: None,
+            to_link: None,
             received: packet.clone(),
         };
         let (mut datapath, mut outport) = ("", "");
         for step in steps {
-            if step.datapath != datapath {
+            if step.datapath != datapath && !step.datapath.starts_with(crds::service_link::SWITCH_PREFIX) {
                 datapath = &step.datapath;
                 outcome
                     .hops
@@ -98,7 +101,10 @@ impl<'a> Context<'a> {
                 ));
             }
             outport = between(&step.actions, "outport = \"", "\"").unwrap_or(outport);
-            let end = if step.stage == "lr_in_arp_request" && step.priority > 0 {
+            let end = if step.stage == "lr_in_arp_resolve" && service_link::leads_to_link(datapath, outport) {
+                outcome.to_link = Some(datapath.to_owned());
+                Some((Verdict::Delivered, "delivered to a service link".to_owned()))
+            } else if step.stage == "lr_in_arp_request" && step.priority > 0 {
                 Some(self.unresolved(datapath, outport, &mut outcome)?)
             } else if step.stage.starts_with("lr_") {
                 self.rule_on_router(step, &mut outcome)?.or_else(|| router(step, &mut outcome))
@@ -143,6 +149,15 @@ impl<'a> Context<'a> {
                 tenants::source_rule(self.cluster, &step.datapath, eip, outcome.received.from)?
         {
             outcome.hops.push(Hop::new(kind, &name, format!("translates {}", outcome.received.from)));
+        }
+        if let Some(service) = self.service.as_ref().filter(|_| outcome.received.to == self.packet.to)
+            && step.stage == "lr_in_ip_routing"
+            && drops(step)
+        {
+            return Ok(dropped(format!(
+                "dropped by Vpc {}: it has no route to {}; Service {service} is not among its serviceLink.sharedServices",
+                step.datapath, self.packet.to
+            )));
         }
         if step.stage == "lr_in_policy"
             && drops(step)
@@ -368,7 +383,7 @@ fn other_drop(step: &Step) -> End {
     dropped(format!("dropped by {datapath} in OVN's stage {stage}: {matching}")).filter(|_| drops(step))
 }
 
-fn drops(step: &Step) -> bool {
+pub(super) fn drops(step: &Step) -> bool {
     step.actions.lines().any(|line| line == "drop;")
 }
 

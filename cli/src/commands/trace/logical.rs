@@ -23,19 +23,27 @@ pub(super) struct Step {
 
 /// Traces a packet whose every conntrack lookup gives that state. It goes to a Service's first backend.
 pub(super) fn run(cluster: &Cluster, packet: &Packet<'_>, state: &str) -> Result<String> {
-    let (state, microflow, leader) =
-        (format!("--ct={state}"), packet.microflow(), SOUTHBOUND.leader(cluster)?);
-    let trace = |options: &[&str]| {
-        // Each lookup uses up one option, and a switch does up to three.
-        let line = [&["ovn-trace"], &[state.as_str(); 16][..], options, &["--", packet.subnet(), &microflow]];
-        anyhow::Ok(String::from_utf8(cluster.run_in(&leader, &line.concat(), b"")?)?)
-    };
+    let trace = |options: &[&str]| run_unpinned(cluster, packet, state, options);
     // ovn-trace picks one of several backends at random, and does not say which.
     let first = trace(&[])?;
     match backends(&first)[..] {
         [backend, _, ..] => Ok(splice(&first, &trace(&[&format!("--lb-dst={backend}")])?)),
         _ => Ok(first),
     }
+}
+
+/// The same with further options of ovn-trace, which picks the backend.
+pub(super) fn run_unpinned(
+    cluster: &Cluster,
+    packet: &Packet<'_>,
+    state: &str,
+    options: &[&str],
+) -> Result<String> {
+    let state = format!("--ct={state}");
+    let microflow = packet.microflow();
+    // Each lookup uses up one option, and a switch does up to three.
+    let line = [&["ovn-trace"], &[state.as_str(); 16][..], options, &["--", packet.subnet(), &microflow]];
+    Ok(String::from_utf8(cluster.run_in(&SOUTHBOUND.leader(cluster)?, &line.concat(), b"")?)?)
 }
 
 /// With `--lb-dst`, ovn-trace translates the packet before the load balancer's table, which then does not

@@ -7,6 +7,7 @@ mod host_firewall;
 mod logical;
 mod nodes;
 mod packet;
+mod service_link;
 mod tenants;
 
 use std::fmt::Write as _;
@@ -20,6 +21,7 @@ use crate::util::output::{Format, paint};
 use endpoint::{Destination, Port};
 use explain::Outcome;
 use packet::{Packet, Protocol, Request};
+use service_link::Crossing;
 
 /// What to trace.
 #[derive(Debug, Default, clap::Args)]
@@ -109,6 +111,9 @@ pub(crate) fn trace(cluster: &Cluster, options: &Options, on_nodes: bool) -> Res
     }
     let mut protocol = request.protocol.or_else(|| destination.default_protocol()).unwrap_or(Protocol::Icmp);
     let mut hops = vec![Hop::new(source.kind, &source.name, source.place(destination.ip()?))];
+    if source.kind == "Node" && destination.service_name().is_some() {
+        hops.extend(service_link::translate_on_node(cluster, &mut destination, &mut protocol)?);
+    }
     if let Some(hop) = destination.resolve_local_service(cluster, &source, &mut protocol)? {
         hops.push(hop);
         if destination.address.is_none() {
@@ -145,7 +150,20 @@ pub(crate) fn trace(cluster: &Cluster, options: &Options, on_nodes: bool) -> Res
         outcome = context.explain(&returned, &logical::parse(&rest))?;
         ovn_trace += &rest;
     }
-    let Outcome { verdict, summary, hops: path, target, received } = outcome;
+    let crossing = outcome
+        .to_link
+        .as_ref()
+        .map(|router| Crossing::find(cluster, router, outcome.received.to))
+        .transpose()?;
+    if let Some(crossing) = &crossing
+        && let Some(next) = crossing.cross(cluster, &mut outcome, &mut ovn_trace)?
+    {
+        let rest = logical::run(cluster, &next, "new")?;
+        hops.append(&mut outcome.hops);
+        outcome = explain::Context::load(cluster, &next, None)?.explain(&next, &logical::parse(&rest))?;
+        ovn_trace += &rest;
+    }
+    let Outcome { verdict, summary, hops: path, target, received, .. } = outcome;
     hops.extend(path);
     let mut report = Report { verdict, summary, hops, ovn_trace, ..Report::default() };
 

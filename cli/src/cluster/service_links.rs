@@ -1,0 +1,29 @@
+//! What the controller publishes about service links.
+
+use anyhow::Result;
+use crds::service_link::{ExportedPort, VIP_PREFIX};
+use crds::{Vip, keys};
+
+use super::{Cluster, MetaExt};
+
+pub(crate) struct ServiceLink {
+    pub(crate) vpc: String,
+    pub(crate) node: String,
+    /// Its addresses in the default VPC.
+    pub(crate) addresses: Vec<String>,
+    pub(crate) ports: Vec<ExportedPort>,
+}
+
+impl Cluster {
+    pub(crate) fn service_links(&self) -> Result<Vec<ServiceLink>> {
+        let link = |Vip { metadata, status, .. }| {
+            Some(ServiceLink {
+                vpc: metadata.name().strip_prefix(VIP_PREFIX)?.into(),
+                node: metadata.annotation(keys::SERVICE_LINK_NODE)?.into(),
+                addresses: [status.v4_ip, status.v6_ip].into_iter().filter(|ip| !ip.is_empty()).collect(),
+                ports: serde_json::from_str(metadata.annotation(keys::SERVICE_LINK_PORTS)?).ok()?,
+            })
+        };
+        Ok(self.list(&["--selector", keys::SERVICE_LINK_LABEL])?.into_iter().filter_map(link).collect())
+    }
+}
