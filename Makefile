@@ -73,7 +73,7 @@ release: image ## Write the image, the chart, the static CLI, SBOMs and checksum
 	@scripts/release.sh $(VERSION) $(RELEASE_DIR) $(IMAGE) $(or $(CARGO_PROFILE),dist) $(CONTAINER_TOOL)
 
 lab: $(LAB) ## Start a two-node cluster with Weir and check it
-	@$(LAB) demo --nodes 2 --set webhook.enabled=true
+	@$(LAB) demo --nodes 2 --set webhook.enabled=true,tenantNetworks.enabled=true
 
 lab-down: $(LAB) ## Stop that cluster
 	@$(LAB) down

@@ -12,6 +12,7 @@ mod fake;
 mod forwarding;
 mod isolation;
 mod leader_election;
+mod link_costs;
 mod networks;
 mod northd;
 mod policies;

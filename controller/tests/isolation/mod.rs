@@ -3,6 +3,7 @@
 
 mod connections;
 mod limits;
+mod links;
 mod mix;
 
 use std::collections::{BTreeMap, BTreeSet};

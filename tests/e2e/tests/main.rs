@@ -46,6 +46,7 @@ mod restart;
 mod routing;
 mod scale;
 mod security;
+mod service_links;
 mod services;
 mod tenant_networks;
 mod tenants;

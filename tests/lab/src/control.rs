@@ -120,6 +120,15 @@ pub fn start_component(lab: &Lab, component: &str) -> Result<()> {
     launch(lab, component, "cp", "cp", &mut start)
 }
 
+/// Restarts the API server with further flags, which override the lab's.
+pub fn restart_api_server(lab: &Lab, flags: &[&str]) -> Result<()> {
+    let component = "kube-apiserver";
+    stop_component(lab, component)?;
+    let mut start = command(&lab.kube_program(component).to_string_lossy(), arguments(lab, component)?);
+    launch(lab, component, "cp", "cp", start.args(flags))?;
+    wait_ready(lab)
+}
+
 /// Stops a component, keeping its data.
 pub fn stop_component(lab: &Lab, component: &str) -> Result<()> {
     if !COMPONENTS.contains(&component) {

@@ -22,6 +22,7 @@ pub mod demo;
 pub mod earlier;
 pub mod guest;
 pub mod images;
+pub mod ingress;
 pub mod install;
 pub mod kernel;
 pub mod kube_proxy;

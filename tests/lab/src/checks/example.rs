@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 use super::probe::{self, PodView};
-use super::{Outcome, policy, services, underlay};
+use super::{Outcome, policy, service_links, services, underlay};
 use crate::plan::Family;
 use crate::progress::{Look, at_once, scaled, wait_for};
 use crate::run::capture_with_input;
@@ -22,6 +22,12 @@ pub(super) fn run_all(lab: &Lab) -> Result<Vec<Outcome>> {
         Box::new(|| Ok(run(lab, "services.yaml", services::check, |_| Ok(())))),
         Box::new(|| Ok(run(lab, "underlay.yaml", underlay::check, underlay::wait_released))),
         Box::new(|| Ok(run(lab, "network-policy.yaml", policy::check, |_| Ok(())))),
+        Box::new(|| {
+            Ok(match service_links::is_enabled(lab) {
+                true => run(lab, service_links::ADMINISTRATOR, service_links::check, |_| Ok(())),
+                false => Vec::new(),
+            })
+        }),
     ])?;
     Ok(outcomes.concat())
 }

@@ -5,6 +5,7 @@
 pub mod example;
 mod policy;
 pub mod probe;
+pub mod service_links;
 mod services;
 pub mod show;
 mod underlay;

@@ -1,0 +1,50 @@
+# What the admin of a namespace applies: a network, and an application that knows nothing about it.
+#
+#   kubectl -n acme apply -f examples/service-links/tenant.yaml
+#   kubectl -n globex apply -f examples/service-links/tenant.yaml
+apiVersion: kubeovn.io/v1
+kind: TenantNetwork
+metadata:
+  name: main
+spec:
+  cidr: 10.200.0.0/24,fd00:10:200::/112
+  exportedServices: [web]
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: web
+  labels: {app: web}
+spec:
+  ipFamilyPolicy: PreferDualStack
+  selector: {app: web}
+  ports: [{name: http, port: 80, targetPort: 8080}]
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: web
+spec:
+  selector:
+    matchLabels: {app: web}
+  template:
+    metadata:
+      labels: {app: web}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers:
+      - name: web
+        image: busybox:1.37
+        env:
+        - {name: TENANT, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+        command:
+        - sh
+        - -c
+        - |
+          mkdir -p /www && cd /www
+          echo "$TENANT" >index.html
+          echo "web_info{served_by=\"$TENANT/$HOSTNAME\"} 1" >metrics.txt
+          exec httpd -f -p 8080
+        readinessProbe:
+          httpGet: {path: /, port: 8080}
+          periodSeconds: 2
