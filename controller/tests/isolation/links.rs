@@ -1,15 +1,16 @@
-//! Random histories of shared and exported Services, in both families. OVN must deliver exactly what the settings grant.
+//! Random histories of shared and exported Services, in both families. A real switch must deliver exactly what the
+//! settings grant. ovn-trace would not do, since a link depends on connection tracking.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use serde_json::{Value, json};
 
 use super::mix::{Mix, object};
-use super::{API, Cluster, seeds};
-use crate::rig::Rig;
-use crate::rig::ovn::{End, Ovn, packet};
-use crate::rig::tracer::Tracer;
+use super::{API, Cluster, Port, seeds};
+use crate::rig::chassis::Chassis;
+use crate::rig::ovn::Ovn;
+use crate::rig::{Rig, eventually};
 
 /// Each has a pod `p` and a Service `p`. Both Vpcs have the CIDRs of the default subnet, and `peer` routes all its
 /// traffic to `red`.
@@ -99,13 +100,9 @@ fn configure(rig: &Rig, mix: &mut Mix, vpc: &str) -> BTreeSet<Delivery> {
         .collect()
 }
 
-/// Traces from every port to every VIP that OVN has, and to other ports of those and of all other addresses.
-fn deliveries(cluster: &Cluster<'_>) -> BTreeSet<Delivery> {
-    let ovn = &cluster.ovn;
-    ovn.sync();
-    ovn.resolve_routers();
-    let ports = cluster.ports();
-    let replica = cluster.rig.database.dump("OVN_Northbound").unwrap();
+/// Every VIP that OVN has, and another port of those and of all other addresses.
+fn targets(rig: &Rig, ports: &[Port]) -> BTreeSet<SocketAddr> {
+    let replica = rig.database.dump("OVN_Northbound").unwrap();
     let served = replica.rows("Load_Balancer").flat_map(|row| row.get("vips").unwrap().map_strings());
     let served: BTreeSet<SocketAddr> = served.map(|(vip, _)| vip.parse().unwrap()).collect();
     let hosts = ports
@@ -114,24 +111,64 @@ fn deliveries(cluster: &Cluster<'_>) -> BTreeSet<Delivery> {
         .flat_map(|ips| ips.split(','))
         .map(|ip| ip.parse().unwrap());
     let others = hosts.chain(served.iter().map(SocketAddr::ip)).chain(crds::service_link::INNER_ADDRESSES);
-    let targets = &served | &others.map(|ip| SocketAddr::new(ip, 8080)).collect();
-    let mut tracer = Tracer::start(ovn);
-    let mut deliveries = BTreeSet::new();
-    for from in &ports {
-        let router = ovn.router_mac(&format!("{}-{}", from.vpc, from.subnet));
-        let ips = from.end.ips[0].split(',').map(String::from).collect();
-        let end = End { port: from.end.port.clone(), mac: from.end.mac.clone(), ips };
-        for target in &targets {
-            let packet = packet(&end, &router, &target.ip().to_string());
-            let outputs = tracer.outputs(
-                &from.subnet,
-                &packet.replace("tcp.dst == 80", &format!("tcp.dst == {}", target.port())),
-            );
-            let receivers = ports.iter().filter(|to| outputs.contains(&to.end.port) && to.vpc != from.vpc);
-            for to in receivers.filter(|to| (&*from.vpc, &*to.vpc) != ("peer", "red")) {
-                assert!(served.contains(target), "{} reaches {} at {target}", end.port, to.end.port);
-                deliveries.insert((end.port.clone(), to.end.port.clone(), target.is_ipv6()));
+    &served | &others.map(|ip| SocketAddr::new(ip, 10_250)).collect()
+}
+
+/// The SYNs of a port. Their DSCP names the step and the sender, since a link changes addresses and ports.
+fn syns(cluster: &Cluster<'_>, from: &Port, dscp: usize, targets: &BTreeSet<SocketAddr>) -> Vec<String> {
+    let router = cluster.ovn.router_mac(&format!("{}-{}", from.vpc, from.subnet));
+    let (v4, v6) = from.end.ips[0].split_once(',').unwrap();
+    let class = dscp << 2;
+    let syn = |(index, target): (usize, &SocketAddr)| {
+        let network = match target.ip() {
+            IpAddr::V4(to) => {
+                format!("eth_type(0x0800),ipv4(src={v4},dst={to},proto=6,tos={class},ttl=64,frag=no)")
             }
+            IpAddr::V6(to) => format!(
+                "eth_type(0x86dd),ipv6(src={v6},dst={to},label=0,proto=6,tclass={class},hlimit=64,frag=no)"
+            ),
+        };
+        let transport =
+            format!("tcp(src={},dst={}),tcp_flags(syn)", 40_000 + 200 * dscp + index, target.port());
+        format!("eth(src={},dst={router}),{network},{transport}", from.end.mac)
+    };
+    targets.iter().enumerate().map(syn).collect()
+}
+
+/// The DSCP, source address and destination port of a SYN.
+fn parse_syn(frame: &[u8]) -> Option<(usize, IpAddr, u16)> {
+    let ip = &frame[14..];
+    let (class, source, tcp) = match frame[12..14] {
+        [0x08, 0x00] if ip[9] == 6 => (ip[1], IpAddr::from(*ip[12..].first_chunk::<4>()?), &ip[20..]),
+        [0x86, 0xdd] if ip[6] == 6 => {
+            ((ip[0] << 4) | (ip[1] >> 4), IpAddr::from(*ip[8..].first_chunk::<16>()?), &ip[40..])
+        }
+        _ => return None,
+    };
+    (tcp[13] == 2).then(|| (usize::from(class >> 2), source, u16::from_be_bytes([tcp[2], tcp[3]])))
+}
+
+/// The packets of one step that have arrived in another VPC.
+fn deliveries(chassis: &Chassis, ports: &[Port], step: usize) -> BTreeSet<Delivery> {
+    let mut deliveries = BTreeSet::new();
+    for (index, to) in ports.iter().enumerate() {
+        for (dscp, source, port) in
+            chassis.recorded(&format!("p{index}")).iter().filter_map(|frame| parse_syn(frame))
+        {
+            let from = &ports[dscp % ports.len()];
+            if dscp / ports.len() != step || from.vpc == to.vpc || (&*from.vpc, &*to.vpc) == ("peer", "red") {
+                continue;
+            }
+            let is_links = ["100.65.", "fd00:100:65:", "169.254.77.2", "fd77:"]
+                .iter()
+                .any(|it| source.to_string().starts_with(it));
+            assert!(
+                is_links && port == 8080,
+                "{} reaches port {port} of {} as {source}",
+                from.end.port,
+                to.end.port
+            );
+            deliveries.insert((from.end.port.clone(), to.end.port.clone(), source.is_ipv6()));
         }
     }
     deliveries
@@ -143,11 +180,41 @@ async fn only_shared_and_exported_services_cross_a_link() {
         let rig = Rig::new().await;
         let mut mix = Mix::new(seed);
         let cluster = start(&rig).await;
-        let mut granted = BTreeMap::new();
-        for vpc in LINKED.into_iter().cycle().take(4) {
-            granted.insert(vpc, configure(&rig, &mut mix, vpc));
+        let ports = cluster.ports();
+        let chassis = Chassis::start(
+            &cluster.ovn,
+            "n1",
+            "192.0.2.1",
+            &Vec::from_iter(ports.iter().map(|it| &*it.end.port)),
+        );
+        cluster.ovn.wait_up(NODE);
+        (0..ports.len()).for_each(|index| chassis.record(&format!("p{index}")));
+        let mut grants = BTreeMap::new();
+        for (step, vpc) in LINKED.into_iter().cycle().take(4).enumerate() {
+            grants.insert(vpc, configure(&rig, &mut mix, vpc));
+            let granted: BTreeSet<Delivery> = grants.values().flatten().cloned().collect();
             rig.settled(&cluster.controller).await;
-            assert_eq!(deliveries(&cluster), granted.values().flatten().cloned().collect(), "seed {seed}");
+            let targets = targets(&rig, &ports);
+            let packets = ports
+                .iter()
+                .enumerate()
+                .map(|(index, port)| syns(&cluster, port, step * ports.len() + index, &targets));
+            let packets = Vec::from_iter(packets);
+            // Each round repeats the packets, which then find their conntrack entries and resolved neighbors.
+            let mut rounds = 0;
+            eventually(&format!("seed {seed}: {granted:?} arrive"), async || {
+                cluster.ovn.sync_nodes().unwrap();
+                for (index, packets) in packets.iter().enumerate() {
+                    chassis.receive_on(
+                        &format!("p{index}"),
+                        &Vec::from_iter(packets.iter().map(String::as_str)),
+                    );
+                }
+                rounds += 1;
+                rounds > 3 && deliveries(&chassis, &ports, step).is_superset(&granted)
+            })
+            .await;
+            assert_eq!(deliveries(&chassis, &ports, step), granted, "seed {seed}");
         }
         let verified = cluster.controller.call("verify", json!([])).await;
         assert_eq!(verified["differences"], 0, "seed {seed}: {verified}");

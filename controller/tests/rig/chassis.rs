@@ -113,10 +113,43 @@ impl Chassis {
 
     /// Receives a packet, written as a datapath flow, on that port.
     pub fn receive(&self, packet: &str) {
+        self.receive_on("wire", &[packet]);
+    }
+
+    /// Receives packets on an interface. That of the Nth logical port is `pN`.
+    pub fn receive_on(&self, interface: &str, packets: &[&str]) {
         let directory = self.database.directory();
         let socket = directory.join("vswitchd.ctl");
-        let arguments = ["-t", socket.to_str().unwrap(), "netdev-dummy/receive", "wire", packet];
-        self.root.run("usr/bin/ovs-appctl", directory, &arguments).unwrap();
+        // An interface queues at most 100 packets.
+        for batch in packets.chunks(32) {
+            let arguments = ["-t", socket.to_str().unwrap(), "netdev-dummy/receive", interface];
+            self.root.run("usr/bin/ovs-appctl", directory, &[&arguments, batch].concat()).unwrap();
+        }
+    }
+
+    /// Starts to record the frames that an interface delivers.
+    pub fn record(&self, interface: &str) {
+        let directory = self.database.directory();
+        let database = format!("--db=unix:{}", self.database.socket().display());
+        let option = format!("options:tx_pcap={}/{interface}.pcap", directory.display());
+        self.root
+            .run("usr/bin/ovs-vsctl", directory, &[&database, "set", "Interface", interface, &option])
+            .unwrap();
+    }
+
+    /// Those frames.
+    pub fn recorded(&self, interface: &str) -> Vec<Vec<u8>> {
+        let pcap = std::fs::read(self.database.directory().join(format!("{interface}.pcap"))).unwrap();
+        let mut rest = &pcap[24..];
+        let mut frames = Vec::new();
+        while let Some((header, body)) = rest.split_at_checked(16)
+            && let Some((frame, next)) =
+                body.split_at_checked(u32::from_ne_bytes(header[8..12].try_into().unwrap()) as usize)
+        {
+            frames.push(frame.to_vec());
+            rest = next;
+        }
+        frames
     }
 
     /// The tail of its logs, for failure messages.

@@ -138,40 +138,6 @@ impl<'a> Ovn<'a> {
         (self.southbound.call("transact", &select).unwrap()[0]["rows"].as_array().unwrap().len(), seconds)
     }
 
-    /// Gives the routers on each switch bindings for each other, as ovn-controller would learn them.
-    pub fn resolve_routers(&self) {
-        let replica = self.southbound.dump("OVN_Southbound").unwrap();
-        let ports = || replica.rows("Port_Binding");
-        let datapath =
-            |row: &ovsdb::Row| row.get("datapath").unwrap().set_uuids().next().unwrap().to_string();
-        let addresses =
-            |row: &ovsdb::Row| row.get("mac").unwrap().set_strings().next().unwrap_or_default().to_owned();
-        // Only a router's ports have prefixes.
-        let routers = ports().filter(|row| addresses(row).contains('/')).filter_map(|row| {
-            let peer = ports().find(|peer| peer.str("logical_port") == row.map_get("options", "peer"))?;
-            Some((datapath(peer), row))
-        });
-        let routers = Vec::from_iter(routers);
-        let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() * 1000;
-        let mut operations =
-            vec![json!("OVN_Southbound"), json!({ "op": "delete", "table": "MAC_Binding", "where": [] })];
-        for (switch, port) in &routers {
-            for (_, neighbor) in routers.iter().filter(|(other, _)| other == switch) {
-                let addresses = addresses(neighbor);
-                let (mac, networks) = addresses.split_once(' ').unwrap();
-                for ip in networks.split(' ').filter_map(|net| net.split('/').next()) {
-                    let row = json!({
-                        "logical_port": port.str("logical_port"), "datapath": ["uuid", datapath(port)],
-                        "ip": ip, "mac": mac, "timestamp": now,
-                    });
-                    operations.push(json!({ "op": "insert", "table": "MAC_Binding", "row": row }));
-                }
-            }
-        }
-        let answer = self.southbound.call("transact", &operations.into()).unwrap();
-        assert!(!answer.to_string().contains("error"), "{answer}");
-    }
-
     /// The MAC of every `MAC_Binding` row.
     pub fn learned_macs(&self) -> Vec<String> {
         let replica = self.southbound.dump("OVN_Southbound").unwrap();

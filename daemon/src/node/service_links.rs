@@ -62,6 +62,8 @@ async fn keep(context: &NodeContext, links: &Reflector<ServiceLink>) {
 /// Links know a node's own connections by its join address. A NodePort would give that address to any client, so
 /// nothing that the node has translated is forwarded to a link.
 fn script(links: &[&ServiceLink]) -> String {
+    // Maps are declared with `typeof`, because a node's own nft 1.0 crashes on anonymous ones that nft 1.1 wrote.
+    let mut sets = String::new();
     let mut output = String::new();
     let mut postrouting = String::new();
     let mut forward = String::new();
@@ -71,8 +73,9 @@ fn script(links: &[&ServiceLink]) -> String {
         if addresses.is_empty() {
             continue;
         }
-        postrouting += &format!("{ip} daddr {{ {addresses} }} fib saddr type local masquerade\n");
-        forward += &format!("{ip} daddr {{ {addresses} }} ct direction original ct status dnat drop\n");
+        sets += &format!("set {ip}-links {{ typeof {ip} daddr; elements = {{ {addresses} }}; }}\n");
+        postrouting += &format!("{ip} daddr @{ip}-links fib saddr type local masquerade\n");
+        forward += &format!("{ip} daddr @{ip}-links ct direction original ct status dnat drop\n");
         for protocol in ["tcp", "udp", "sctp"] {
             let ports = links.iter().flat_map(|link| &link.ports);
             let ports = ports.filter(|port| port.protocol == protocol && port.vip.is_ipv6() == ipv6);
@@ -83,12 +86,16 @@ fn script(links: &[&ServiceLink]) -> String {
                 .map(|(vip, to)| format!("{} . {} : {} . {}", vip.ip(), vip.port(), to.ip(), to.port()));
             let elements = Vec::from_iter(elements).join(", ");
             if !elements.is_empty() {
-                output += &format!("dnat {ip} to {ip} daddr . {protocol} dport map {{ {elements} }}\n");
+                let key = format!("{ip} daddr . {protocol} dport");
+                sets += &format!(
+                    "map {ip}-{protocol} {{ typeof {key} : {key}; elements = {{ {elements} }}; }}\n"
+                );
+                output += &format!("dnat {ip} to {key} map @{ip}-{protocol}\n");
             }
         }
     }
     format!(
-        "table inet {TABLE}\ndelete table inet {TABLE}\ntable inet {TABLE} {{\n\
+        "table inet {TABLE}\ndelete table inet {TABLE}\ntable inet {TABLE} {{\n{sets}\
          chain output {{\ntype nat hook output priority -120\n{output}}}\n\
          chain postrouting {{\ntype nat hook postrouting priority 80\n{postrouting}}}\n\
          chain forward {{\ntype filter hook forward priority filter\n{forward}}}\n}}\n"

@@ -23,7 +23,7 @@ pub(super) struct Step {
 
 /// Traces a packet whose every conntrack lookup gives that state. It goes to a Service's first backend.
 pub(super) fn run(cluster: &Cluster, packet: &Packet<'_>, state: &str) -> Result<String> {
-    let trace = |options: &[&str]| run_unpinned(cluster, packet, state, options);
+    let trace = |options: &[&str]| run_from(cluster, packet.subnet(), &packet.microflow(), state, options);
     // ovn-trace picks one of several backends at random, and does not say which.
     let first = trace(&[])?;
     match backends(&first)[..] {
@@ -32,17 +32,18 @@ pub(super) fn run(cluster: &Cluster, packet: &Packet<'_>, state: &str) -> Result
     }
 }
 
-/// The same with further options of ovn-trace, which picks the backend.
-pub(super) fn run_unpinned(
+/// Runs ovn-trace from any switch or router.
+pub(super) fn run_from(
     cluster: &Cluster,
-    packet: &Packet<'_>,
+    datapath: &str,
+    microflow: &str,
     state: &str,
     options: &[&str],
 ) -> Result<String> {
     let state = format!("--ct={state}");
-    let microflow = packet.microflow();
+
     // Each lookup uses up one option, and a switch does up to three.
-    let line = [&["ovn-trace"], &[state.as_str(); 16][..], options, &["--", packet.subnet(), &microflow]];
+    let line = [&["ovn-trace"], &[state.as_str(); 16][..], options, &["--", datapath, microflow]];
     Ok(String::from_utf8(cluster.run_in(&SOUTHBOUND.leader(cluster)?, &line.concat(), b"")?)?)
 }
 

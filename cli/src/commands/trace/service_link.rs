@@ -37,7 +37,7 @@ pub(super) fn translate_on_node(
     Ok(Some(Hop::new("Service", &port.service, format!("exported at {}", port.target))))
 }
 
-/// The two ends of a switch's connection to a router, as the source of a packet.
+/// A router's port on a switch, as the source of a packet.
 fn router_port(cluster: &Cluster, router: &str, switch: &str) -> Result<Port> {
     let name = names::router_port(router, switch);
     let row = tenants::query(cluster, "mac,networks", &["list", "Logical_Router_Port", &name])?;
@@ -91,10 +91,14 @@ impl Crossing {
     ) -> Result<Option<Packet<'_>>> {
         let [near, entrance, exit, far] = &self.ports;
         let mac = |port: &Port| Some(port.annotation(keys::MAC_ADDRESS).to_owned());
+        let near = &Port { logical: entrance.name.clone(), ..near.clone() };
         let mut packet =
             Packet::new(cluster, near, outcome.received.to, outcome.received.protocol, mac(entrance))?;
         packet.from = outcome.received.from;
-        let trace = logical::run_unpinned(cluster, &packet, "new", &[])?;
+        // ovn-trace gives a packet no conntrack state in a router, and its load balancers need one.
+        let microflow = format!("{} && ct.trk && ct.new", packet.microflow());
+        let trace =
+            logical::run_from(cluster, &format!("{ROUTER_PREFIX}{}", self.vpc), &microflow, "new", &[])?;
         *raw += &trace;
         let place = format!("service link on node {}", exit.node);
         match self.backend(&packet, &logical::parse(&trace)) {

@@ -209,6 +209,13 @@ fn connections_outlast_edits_and_restarts_and_end_with_their_grant(cluster: &Clu
             echo(cluster, namespace, "b", "n2")?;
             flows.iter().try_for_each(|flow| flow.expect(Some(&format!("{namespace}/b"))))?;
         }
+        // Both ends are on the link's node, so one datapath does all translations.
+        for (namespace, ips, answer) in
+            [("acme", &stage.shared, "platform/b"), ("platform", &stage.exported, "acme/b")]
+        {
+            let client = host(cluster, namespace, "b")?;
+            ips.iter().try_for_each(|ip| client.expect((*ip, ECHO), Some(answer)))?;
+        }
         cluster.kubectl(&["delete", "namespace", "globex"])?;
         cluster.kubectl(&["-n", SYSTEM, "delete", "pod", "-l", "app=kube-ovn-controller"])?;
         cluster.wait_system("kube-ovn-controller", 1)?;
@@ -227,7 +234,18 @@ fn connections_outlast_edits_and_restarts_and_end_with_their_grant(cluster: &Clu
         node.expect((stage.exported[0], ECHO), Some("acme/b"))?;
         edit_link(cluster, json!({ "exportTo": { "namespaces": ["platform"], "hostNetwork": false } }))?;
         stage.expect(Some("platform/b"), Some("acme/b"))?;
-        node.expect((stage.exported[0], ECHO), None)
+        node.expect((stage.exported[0], ECHO), None)?;
+        for (client, ips, namespace) in
+            [(&stage.acme, &stage.shared, "platform"), (&stage.platform, &stage.exported, "acme")]
+        {
+            cluster.kubectl(&["-n", namespace, "delete", "pod", "b"])?;
+            eventually("a Service without endpoints to refuse connections", || {
+                let answers = Vec::from_iter(ips.iter().map(|ip| format!("{:?}", client.ask((*ip, ECHO)))));
+                ensure!(answers.iter().all(|answer| answer.contains("refused")), "{answers:?}");
+                Ok(())
+            })?;
+        }
+        Ok(())
     })
 }
 

@@ -163,7 +163,7 @@ fn floating_ip(
     rows::need(facts, SharedUnit::FloatingIps(vpc.clone()));
 }
 
-fn nat_row(vpc: &str, kind: &str, external: IpAddr, internal: &str) -> rows::RowBuilder {
+pub(super) fn nat_row(vpc: &str, kind: &str, external: IpAddr, internal: &str) -> rows::RowBuilder {
     let key = rows::nat_key(vpc, kind, &external.to_string(), internal);
     rows::child(Table::Nat, &key, RowKey::new(Table::LogicalRouter, vpc), "nat")
         .whole("type", Value::string(kind))

@@ -20,15 +20,18 @@ pub(super) enum Place {
     Inside,
     /// It is a pod in another network.
     Elsewhere,
-    /// It is on the host network, outside the cluster, or a pod that is gone.
+    /// It is on the host network, outside the cluster, or a pod that is gone or was replaced.
     Unknown,
 }
 
 pub(super) fn of<'a>(view: &'a dyn View, service: &Parsed<ServiceSpec>, vpc: &str) -> Vec<Backend<'a>> {
     let namespace = &service.meta.namespace;
+    let has_address = |pod: &str, ip| {
+        pods::allocations(view, namespace, pod).iter().any(|it| it.ips().any(|own| own == ip))
+    };
     let place = |endpoint: &Endpoint| match &endpoint.pod {
         Some(pod) if pods::addresses_in(view, namespace, pod, vpc).contains(&endpoint.ip) => Place::Inside,
-        Some(pod) if !pods::allocations(view, namespace, pod).is_empty() => Place::Elsewhere,
+        Some(pod) if has_address(pod, endpoint.ip) => Place::Elsewhere,
         _ => Place::Unknown,
     };
     let mut backends = Vec::new();

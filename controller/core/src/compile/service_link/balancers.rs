@@ -53,16 +53,25 @@ impl LinkBalancer {
         if facts.rows.iter().any(|fact| fact.row == self.row) {
             return;
         }
-        let hashed = if self.affinity { balancer::client_fields(view) } else { Vec::new() };
         rows::root(Table::LoadBalancer, &self.row.key)
             .whole("protocol", Value::optional(Some(self.protocol.name())))
-            .whole("selection_fields", Value::strings(hashed))
+            .whole("selection_fields", Value::strings(self.hashed_fields(view)))
             .keys(
                 "options",
                 [("reject", "true")].into_iter().chain(self.flushes.then_some(("ct_flush", "true"))),
             )
             .ids(&[rows::RULE_OWNER])
             .add(facts);
+    }
+
+    /// Without fields, choosing a backend takes a recirculation. The userspace datapath drops a packet after eight, and one
+    /// between two pods on the link's node needs them all.
+    fn hashed_fields(&self, view: &dyn View) -> Vec<&'static str> {
+        match view.config().userspace {
+            _ if self.affinity => balancer::client_fields(view),
+            Some(false) => Vec::new(),
+            _ => [balancer::client_fields(view), vec!["tp_src"]].concat(),
+        }
     }
 
     pub(super) fn attach(self, link: &Link<'_>, facts: &mut Facts) -> Self {

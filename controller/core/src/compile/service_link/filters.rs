@@ -1,4 +1,4 @@
-//! What may cross a link. The rules are stateless, so taking access away also ends open connections.
+//! What may cross a link. The rules apply to each packet of a client, so taking access away also ends open connections.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -17,8 +17,6 @@ use crate::model::strings::digest;
 /// The priority and action of the router policies. They rank above those of subnets and gateways.
 pub(super) const ALLOW: (i64, &str) = (31_002, "allow");
 pub(super) const DROP: (i64, &str) = (31_001, "drop");
-/// Matches the packets that the link router's load balancers have translated, but not their replies.
-const BALANCED: &str = "flags.force_snat_for_lb == 1";
 
 pub(super) fn policy(router: &RowKey, (priority, action): (i64, &str), matching: &str, facts: &mut Facts) {
     rows::child(
@@ -74,8 +72,9 @@ fn outbound(link: &Link<'_>, vips: &[IpNet], facts: &mut Facts) {
 
 fn inbound(link: &Link<'_>, backends: &BTreeSet<IpAddr>, facts: &mut Facts) {
     let router = link.router();
-    let requests = format!("inport == {:?} && {BALANCED}", names::router_port(&router.key, SUBNET));
-    policy(&router, DROP, &requests, facts);
+    let from_default = format!("inport == {:?}", names::router_port(&router.key, SUBNET));
+    policy(&router, DROP, &from_default, facts);
+    policy(&router, ALLOW, &format!("{from_default} && ct.rpl"), facts);
     // A change of an address set costs northd little, unlike one of a policy.
     let sets = format!("{LINK_SET}backends_{}", digest(link.name()));
     address_sets(&sets, facts);
@@ -86,6 +85,6 @@ fn inbound(link: &Link<'_>, backends: &BTreeSet<IpAddr>, facts: &mut Facts) {
         ..acl::Rule::default()
     };
     for (_, matching) in rule.matches() {
-        policy(&router, ALLOW, &format!("{requests} && {matching}"), facts);
+        policy(&router, ALLOW, &format!("{from_default} && {matching}"), facts);
     }
 }

@@ -9,9 +9,12 @@ use serde_json::{Value, json};
 
 use super::Link;
 use crate::compile::generated::{self, Generated};
-use crate::compile::report::{Outcome, pending};
+use crate::compile::report::{Outcome, invalid, pending};
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::watched::{Endpoint, NamedPort, Parsed, ServiceSpec};
+
+/// With Weir's own, a restricted namespace admits no more.
+const MOST_LABELS: usize = 63;
 
 /// A pod as the default VPC sees it.
 pub(super) struct ListedPod<'a> {
@@ -37,6 +40,9 @@ pub(super) fn generate(
     let namespace = &service.meta.namespace;
     let name = format!("{}{EXPORT_SUFFIX}", service.meta.name);
     generated::check_name(&name, 63)?;
+    if service.spec.labels.iter().count() > MOST_LABELS {
+        return invalid(format!("Service {namespace}/{name} cannot copy more than {MOST_LABELS} labels"));
+    }
     // With the same labels, a ServiceMonitor of the exported Service selects this one too.
     let mut labels = json!(service.spec.labels);
     labels[keys::EXPORT_OF_LABEL] = json!(service.meta.name);

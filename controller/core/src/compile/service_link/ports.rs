@@ -7,9 +7,11 @@ use serde::Serialize;
 
 use crate::model::strings::digest;
 
-/// The ports that stand for a Service's ports, and for a pod's. Both lie below the usual source ports.
+/// The ports that stand for a Service's ports, and for a pod's.
 pub(super) const OF_SERVICES: Range<u16> = 2_000..10_000;
 pub(super) const OF_PODS: Range<u16> = 10_000..30_000;
+/// The source ports of the VPC's own connections. OVN takes a packet to any of the others for a request.
+pub(super) const OF_CLIENTS: &str = "30000-65535";
 /// Far more than the limits on exports need.
 const ATTEMPTS: u32 = 64;
 

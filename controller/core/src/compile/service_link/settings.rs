@@ -3,7 +3,8 @@
 use crds::spec::{ServiceLink, VpcFields};
 
 use super::{clients, dns, shared};
-use crate::compile::report::{Outcome, found, invalid};
+use crate::compile::report::{Outcome, found, invalid, problem};
+use crate::compile::rows::NOT_YET;
 use crate::compile::view::View;
 use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::validate::accepted;
@@ -32,6 +33,9 @@ pub(super) fn check_cluster(view: &dyn View) -> Outcome {
         return invalid(
             "serviceLink does not work while Weir is a secondary CNI; pods use the primary network",
         );
+    }
+    if !view.has_column("NAT", "match") {
+        return problem(NOT_YET, "serviceLink needs OVN 24.09 or newer");
     }
     if !view.config().enable_lb {
         return invalid("serviceLink does not work with --enable-lb=false");

@@ -10,8 +10,8 @@ use ipnet::IpNet;
 use ovsdb::Value;
 
 use super::placement::Host;
-use super::{Link, OWNER, subnet};
-use crate::compile::{meters, routes, rows};
+use super::{Link, OWNER, ports, subnet};
+use crate::compile::{meters, nat, routes, rows};
 use crate::model::compiled::{Facts, RowKey, Table};
 
 /// The link router's route tables. Whatever enters by one port leaves by the other.
@@ -88,6 +88,21 @@ pub(super) fn add(link: &Link<'_>, host: &Host, vips: &BTreeSet<IpAddr>, facts: 
     meters::control_plane(link.view, Table::LogicalRouter, &router.key, facts);
     inner_side(link, vips, facts);
     outer_side(link, host, facts);
+    for ip in link.address.ips() {
+        masquerade(&router, SUBNET, ip, ports::OF_CLIENTS, facts);
+        masquerade(&router, &link.switch().key, inner_network(ip).addr(), "", facts);
+    }
+}
+
+/// Gives the connections that leave for a switch the router's address there. `lb_force_snat_ip` covers their ICMP errors,
+/// but on the userspace datapath it misses the packets between a connection's first one and its first reply.
+fn masquerade(router: &RowKey, switch: &str, address: IpAddr, ports: &str, facts: &mut Facts) {
+    let matching =
+        format!("outport == {:?} && (tcp || udp || sctp)", names::router_port(&router.key, switch));
+    nat::nat_row(&router.key, "snat", address, &IpNet::new_assert(address, 0).trunc().to_string())
+        .whole("match", Value::string(matching))
+        .whole("external_port_range", Value::string(ports))
+        .add(facts);
 }
 
 fn inner_side(link: &Link<'_>, vips: &BTreeSet<IpAddr>, facts: &mut Facts) {
