@@ -119,11 +119,14 @@ spec:
                     items:
                       type: string
                     type: array
+                  shareAcrossNamespaces:
+                    description: Lets Services of different namespaces share an address, unless one is restricted; false by default.
+                    type: boolean
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
-                - message: has an unknown field; the known fields are autoAssign, interface, modes, namespaces
-                  rule: 'size(dyn(self)) == (has(self.autoAssign) ? 1 : 0) + (has(self.interface) ? 1 : 0) + (has(self.modes) ? 1 : 0) + (has(self.namespaces) ? 1 : 0)'
+                - message: has an unknown field; the known fields are autoAssign, interface, modes, namespaces, shareAcrossNamespaces
+                  rule: 'size(dyn(self)) == (has(self.autoAssign) ? 1 : 0) + (has(self.interface) ? 1 : 0) + (has(self.modes) ? 1 : 0) + (has(self.namespaces) ? 1 : 0) + (has(self.shareAcrossNamespaces) ? 1 : 0)'
               namespaces:
                 description: Pods of these namespaces must use the pool.
                 items:

@@ -42,6 +42,26 @@ spec:
         properties:
           spec:
             properties:
+              bandwidth:
+                description: Limits the traffic of its addresses on the external network.
+                properties:
+                  egress:
+                    description: Mbit/s to the external network; unlimited by default.
+                    format: int32
+                    maximum: 1000000
+                    minimum: 1
+                    type: integer
+                  ingress:
+                    description: Mbit/s from the external network; unlimited by default.
+                    format: int32
+                    maximum: 1000000
+                    minimum: 1
+                    type: integer
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are egress, ingress
+                  rule: 'size(dyn(self)) == (has(self.egress) ? 1 : 0) + (has(self.ingress) ? 1 : 0)'
               externalSubnet:
                 description: Subnet of the address.
                 type: string

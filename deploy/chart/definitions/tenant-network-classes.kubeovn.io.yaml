@@ -46,6 +46,26 @@ spec:
                     rule: self.matches(r'^\s*([0-9a-fA-F.:]+/[0-9]{1,3})[\s,]*$')
                 maxItems: 64
                 type: array
+              externalBandwidth:
+                description: Limits each network's external traffic.
+                properties:
+                  egress:
+                    description: Mbit/s to the external network; unlimited by default.
+                    format: int32
+                    maximum: 1000000
+                    minimum: 1
+                    type: integer
+                  ingress:
+                    description: Mbit/s from the external network; unlimited by default.
+                    format: int32
+                    maximum: 1000000
+                    minimum: 1
+                    type: integer
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are egress, ingress
+                  rule: 'size(dyn(self)) == (has(self.egress) ? 1 : 0) + (has(self.ingress) ? 1 : 0)'
               externalSubnet:
                 description: The Subnet of the external network.
                 type: string
@@ -110,13 +130,111 @@ spec:
               serverSocket:
                 description: The daemon's socket, if the chart's hostPaths.ovsRun is not the default.
                 type: string
+              serviceLink:
+                description: Connects each primary network to Services and clients of the default VPC.
+                properties:
+                  dns:
+                    description: The DNS server. A Vpc has one if this is set, even to {}. A TenantNetwork has one unless its dns is false.
+                    properties:
+                      addresses:
+                        description: The nameservers in the pods' resolv.conf; the ClusterIPs of kube-system/kube-dns by default.
+                        items:
+                          type: string
+                        maxItems: 4
+                        type: array
+                      clusterDomain:
+                        description: The cluster's domain; cluster.local by default.
+                        type: string
+                      image:
+                        description: The image of CoreDNS; that of the Deployment kube-system/coredns by default.
+                        type: string
+                      outsideNames:
+                        description: Whether it resolves names outside the cluster; true by default.
+                        type: boolean
+                      replicas:
+                        description: The number of its pods; 1 by default.
+                        format: int32
+                        maximum: 16
+                        minimum: 1
+                        type: integer
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - message: has an unknown field; the known fields are addresses, clusterDomain, image, outsideNames, replicas
+                      rule: 'size(dyn(self)) == (has(self.addresses) ? 1 : 0) + (has(self.clusterDomain) ? 1 : 0) + (has(self.image) ? 1 : 0) + (has(self.outsideNames) ? 1 : 0) + (has(self.replicas) ? 1 : 0)'
+                  exportTo:
+                    description: The clients in the default VPC that may reach exported Services; none by default.
+                    properties:
+                      cidrs:
+                        description: Other hosts that have a route to the default VPC, such as a control plane outside the nodes.
+                        items:
+                          type: string
+                        maxItems: 16
+                        type: array
+                      hostNetwork:
+                        description: All processes on the nodes' own network. That includes the API server when it calls a webhook.
+                        type: boolean
+                      namespaces:
+                        description: Namespaces, such as those of the Ingress controller and of Prometheus.
+                        items:
+                          type: string
+                        maxItems: 16
+                        type: array
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - message: has an unknown field; the known fields are cidrs, hostNetwork, namespaces
+                      rule: 'size(dyn(self)) == (has(self.cidrs) ? 1 : 0) + (has(self.hostNetwork) ? 1 : 0) + (has(self.namespaces) ? 1 : 0)'
+                  nodeSelector:
+                    description: The nodes that may carry the link's traffic. The default prefers those without OVN's databases.
+                    properties:
+                      matchExpressions:
+                        items:
+                          properties:
+                            key:
+                              type: string
+                            operator:
+                              type: string
+                            values:
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - key
+                          - operator
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                          x-kubernetes-validations:
+                          - message: has an unknown field; the known fields are key, operator, values
+                            rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
+                        type: array
+                      matchLabels:
+                        additionalProperties:
+                          type: string
+                        type: object
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - message: has an unknown field; the known fields are matchExpressions, matchLabels
+                      rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                  sharedServices:
+                    description: The Services of the default VPC that pods may reach, each as NAMESPACE/NAME, such as default/kubernetes.
+                    items:
+                      type: string
+                    maxItems: 64
+                    type: array
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are dns, exportTo, nodeSelector, sharedServices
+                  rule: 'size(dyn(self)) == (has(self.dns) ? 1 : 0) + (has(self.exportTo) ? 1 : 0) + (has(self.nodeSelector) ? 1 : 0) + (has(self.sharedServices) ? 1 : 0)'
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
             - message: allowedCIDRs needs at least one CIDR
               rule: has(self.allowedCIDRs) && size(self.allowedCIDRs) > 0
-            - message: has an unknown field; the known fields are allowDefaultNetwork, allowedCIDRs, externalSubnet, namespaceSelector, quota, serverSocket
-              rule: 'size(dyn(self)) == (has(self.allowDefaultNetwork) ? 1 : 0) + (has(self.allowedCIDRs) ? 1 : 0) + (has(self.externalSubnet) ? 1 : 0) + (has(self.namespaceSelector) ? 1 : 0) + (has(self.quota) ? 1 : 0) + (has(self.serverSocket) ? 1 : 0)'
+            - message: has an unknown field; the known fields are allowDefaultNetwork, allowedCIDRs, externalBandwidth, externalSubnet, namespaceSelector, quota, serverSocket, serviceLink
+              rule: 'size(dyn(self)) == (has(self.allowDefaultNetwork) ? 1 : 0) + (has(self.allowedCIDRs) ? 1 : 0) + (has(self.externalBandwidth) ? 1 : 0) + (has(self.externalSubnet) ? 1 : 0) + (has(self.namespaceSelector) ? 1 : 0) + (has(self.quota) ? 1 : 0) + (has(self.serverSocket) ? 1 : 0) + (has(self.serviceLink) ? 1 : 0)'
           status:
             properties:
               conditions:

@@ -61,6 +61,17 @@ spec:
               dns:
                 description: Run a DNS server in a primary network; true by default.
                 type: boolean
+              exportedServices:
+                description: The namespace's Services that the clients of its class may reach.
+                items:
+                  maxLength: 63
+                  type: string
+                  x-kubernetes-validations:
+                  - message: must consist of lower-case letters, digits and inner dashes
+                    rule: self.matches(r'^\s*([a-z0-9]([-a-z0-9]*[a-z0-9])?)[\s,]*$')
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: set
               external:
                 description: Connect to the external network, for LoadBalancer Services.
                 type: boolean
@@ -114,7 +125,7 @@ spec:
               rule: has(self.cidr) != has(self.join)
             - message: a network cannot change between cidr and join
               rule: has(self.cidr) == has(oldSelf.cidr)
-            - message: with join, only role can be set; the network's owner decides the rest
+            - message: with join, only role and exportedServices can be set; the network's owner decides the rest
               rule: has(self.cidr) || !(has(self.dns) || has(self.external) || has(self.natOutgoing) || has(self.sharedWith) || has(self.peers))
           status:
             properties:

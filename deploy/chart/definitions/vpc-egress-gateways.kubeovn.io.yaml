@@ -114,6 +114,9 @@ spec:
                   type: string
                 type: array
                 x-kubernetes-list-type: set
+              externalNetworkMode:
+                description: With PrimaryCNI, IPv4 traffic leaves through the pod network of another plugin instead of externalSubnet.
+                type: string
               externalSubnet:
                 description: Subnet on the external network.
                 type: string
@@ -371,11 +374,11 @@ spec:
               vpc:
                 description: VPC that it serves; the default VPC by default.
                 type: string
-            required:
-            - externalSubnet
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
+            - message: A gateway needs externalSubnet, or externalNetworkMode PrimaryCNI.
+              rule: has(self.externalSubnet) || has(self.externalNetworkMode)
             - message: internalIPs needs at least as many entries as there are replicas.
               rule: '!has(self.internalIPs) || size(self.internalIPs) == 0 || size(self.internalIPs) >= self.replicas'
             - message: externalIPs needs at least as many entries as there are replicas.

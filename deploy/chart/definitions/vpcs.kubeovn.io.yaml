@@ -107,6 +107,32 @@ spec:
               enableExternal:
                 description: Connect to the default external subnet.
                 type: boolean
+              exportedServices:
+                description: The VPC's Services that the clients in serviceLink.exportTo may reach, each as NAMESPACE/NAME.
+                items:
+                  type: string
+                maxItems: 8192
+                type: array
+              externalBandwidth:
+                description: Limits the traffic of the VPC's router on each external network.
+                properties:
+                  egress:
+                    description: Mbit/s to the external network; unlimited by default.
+                    format: int32
+                    maximum: 1000000
+                    minimum: 1
+                    type: integer
+                  ingress:
+                    description: Mbit/s from the external network; unlimited by default.
+                    format: int32
+                    maximum: 1000000
+                    minimum: 1
+                    type: integer
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are egress, ingress
+                  rule: 'size(dyn(self)) == (has(self.egress) ? 1 : 0) + (has(self.ingress) ? 1 : 0)'
               extraExternalSubnets:
                 description: External subnets to connect to.
                 items:
@@ -137,6 +163,104 @@ spec:
                       type: integer
                   type: object
                 type: array
+              serviceLink:
+                description: Connects a custom VPC to Services and clients of the default VPC.
+                properties:
+                  dns:
+                    description: The DNS server. A Vpc has one if this is set, even to {}. A TenantNetwork has one unless its dns is false.
+                    properties:
+                      addresses:
+                        description: The nameservers in the pods' resolv.conf; the ClusterIPs of kube-system/kube-dns by default.
+                        items:
+                          type: string
+                        maxItems: 4
+                        type: array
+                      clusterDomain:
+                        description: The cluster's domain; cluster.local by default.
+                        type: string
+                      image:
+                        description: The image of CoreDNS; that of the Deployment kube-system/coredns by default.
+                        type: string
+                      outsideNames:
+                        description: Whether it resolves names outside the cluster; true by default.
+                        type: boolean
+                      replicas:
+                        description: The number of its pods; 1 by default.
+                        format: int32
+                        maximum: 16
+                        minimum: 1
+                        type: integer
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - message: has an unknown field; the known fields are addresses, clusterDomain, image, outsideNames, replicas
+                      rule: 'size(dyn(self)) == (has(self.addresses) ? 1 : 0) + (has(self.clusterDomain) ? 1 : 0) + (has(self.image) ? 1 : 0) + (has(self.outsideNames) ? 1 : 0) + (has(self.replicas) ? 1 : 0)'
+                  exportTo:
+                    description: The clients in the default VPC that may reach exported Services; none by default.
+                    properties:
+                      cidrs:
+                        description: Other hosts that have a route to the default VPC, such as a control plane outside the nodes.
+                        items:
+                          type: string
+                        maxItems: 16
+                        type: array
+                      hostNetwork:
+                        description: All processes on the nodes' own network. That includes the API server when it calls a webhook.
+                        type: boolean
+                      namespaces:
+                        description: Namespaces, such as those of the Ingress controller and of Prometheus.
+                        items:
+                          type: string
+                        maxItems: 16
+                        type: array
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - message: has an unknown field; the known fields are cidrs, hostNetwork, namespaces
+                      rule: 'size(dyn(self)) == (has(self.cidrs) ? 1 : 0) + (has(self.hostNetwork) ? 1 : 0) + (has(self.namespaces) ? 1 : 0)'
+                  nodeSelector:
+                    description: The nodes that may carry the link's traffic. The default prefers those without OVN's databases.
+                    properties:
+                      matchExpressions:
+                        items:
+                          properties:
+                            key:
+                              type: string
+                            operator:
+                              type: string
+                            values:
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - key
+                          - operator
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                          x-kubernetes-validations:
+                          - message: has an unknown field; the known fields are key, operator, values
+                            rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
+                        type: array
+                      matchLabels:
+                        additionalProperties:
+                          type: string
+                        type: object
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - message: has an unknown field; the known fields are matchExpressions, matchLabels
+                      rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                  sharedServices:
+                    description: The Services of the default VPC that pods may reach, each as NAMESPACE/NAME, such as default/kubernetes.
+                    items:
+                      type: string
+                    maxItems: 64
+                    type: array
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are dns, exportTo, nodeSelector, sharedServices
+                  rule: 'size(dyn(self)) == (has(self.dns) ? 1 : 0) + (has(self.exportTo) ? 1 : 0) + (has(self.nodeSelector) ? 1 : 0) + (has(self.sharedServices) ? 1 : 0)'
               staticRoutes:
                 description: Routes of the VPC's router.
                 items:
