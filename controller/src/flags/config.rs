@@ -16,9 +16,12 @@ impl Flags {
         config.secondary = self.values.non_primary_cni_mode;
         config.provider_pools = self.values.enable_lb_svc;
         config.flows = env(crds::flows::ENABLED).is_some_and(|value| value == "true");
-        let shards = self.values.service_shards;
-        let error = |_| invalid("--service-shards", format!("{shards} is out of range"), "give 0 to 255");
-        config.service_shards = shards.try_into().map_err(error)?;
+        let shards = self.values.service_shards.trim();
+        config.automatic_shards = shards.eq_ignore_ascii_case("auto");
+        if !config.automatic_shards {
+            let error = |_| invalid("--service-shards", format!("{shards} is out of range"), "give 0 to 255, or auto");
+            config.service_shards = shards.parse().map_err(error)?;
+        }
         if let Some(text) = env(MTU).filter(|text| !text.is_empty()) {
             let error = |_| invalid(MTU, format!("`{text}` is not an MTU"), "give a number of bytes");
             config.mtu = Some(text.parse().map_err(error)?).filter(|mtu| *mtu != 0);

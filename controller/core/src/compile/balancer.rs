@@ -9,7 +9,7 @@ use ovsdb::Value;
 use super::acl::{self, Direction, FAMILIES};
 use super::rows;
 use crate::compile::view::View;
-use crate::model::compiled::{CLUSTER_IP_SET, Column, Facts, MemberFact, RowKey, Table};
+use crate::model::compiled::{CLUSTER_IP_SET, Column, Facts, Kind, MemberFact, RowKey, Table};
 use crate::model::io::Config;
 use crate::model::projected::{Balancer, NodeView, SharedUnit};
 use crate::model::strings::digest;
@@ -21,6 +21,9 @@ pub(crate) const SERVICES_OWNER: (&str, &str) = ("weir-owner", "services");
 pub(crate) const VARIABLE: &str = "weir_";
 /// Tier and priority of the ClusterIP ACLs, ahead of all policies.
 const RANK: (i64, i64) = (0, 1000);
+/// With `--service-shards=auto`, this many Services get that many shards.
+const MANY_SERVICES: usize = 256;
+const AUTOMATIC_SHARDS: u8 = 64;
 
 impl Balancer {
     /// The six load balancers that a Vpc's status names, in the order of [`Config::cluster_load_balancers`].
@@ -57,7 +60,8 @@ impl Balancer {
     /// For a change of one VIP, OVN recomputes all VIPs of its row.
     fn shards(&self, view: &dyn View) -> u8 {
         let plain = self.is_standard() && self.protocol == Protocol::Tcp && self.affinity.is_none();
-        if plain && self.vpc == view.config().cluster_router { view.config().service_shards } else { 0 }
+        let by_place = self.template.is_some() && is_ovn_26_03(view);
+        if (plain || by_place) && self.vpc == view.config().cluster_router { shard_count(view) } else { 0 }
     }
 
     /// The shard that has the VIPs of this address, if there are shards.
@@ -132,7 +136,18 @@ impl Balancer {
     }
 }
 
-fn is_ovn_26_03(view: &dyn View) -> bool {
+/// Shards appear by themselves only with OVN 26.03; see [`Balancer::is_on_demand`].
+fn shard_count(view: &dyn View) -> u8 {
+    let config = view.config();
+    if !config.automatic_shards {
+        return config.service_shards;
+    }
+    let first_shard = || format!("{}-shard-0", config.cluster_load_balancers[0][Protocol::Tcp as usize]);
+    let has_many = view.stores().has_many::<MANY_SERVICES>(Kind::Service, Table::LoadBalancer, first_shard);
+    if has_many && is_ovn_26_03(view) { AUTOMATIC_SHARDS } else { 0 }
+}
+
+pub(super) fn is_ovn_26_03(view: &dyn View) -> bool {
     view.has_column("Logical_Switch_Port", "health_checks")
 }
 

@@ -21,6 +21,8 @@ pub struct Config {
     pub mtu: Option<u16>,
     /// `--service-shards`: how many load balancers share the default VPC's plain TCP Services. 0 is none.
     pub service_shards: u8,
+    /// `--service-shards=auto`: the number of Services decides instead.
+    pub automatic_shards: bool,
     /// `--enable-lb-svc`: a Service's annotation `attachmentprovider` selects its pool.
     pub provider_pools: bool,
     /// `--enable-flow-records`: connections that no rule decides about are recorded too.

@@ -8,6 +8,7 @@ mod budget;
 mod enclosure;
 mod reader;
 mod relation;
+mod sizes;
 mod store;
 mod tenancy;
 mod tracked;
@@ -61,6 +62,8 @@ pub(crate) struct Stores {
     /// The kinds to wait for at startup, beyond those that every caller lists.
     pub(crate) awaited: &'static [Kind],
     objects: BTreeMap<ObjectRef, Object>,
+    /// The number of those, by kind.
+    counts: BTreeMap<Kind, usize>,
     /// The UID of each object with ineffective annotations, and the warning. Pods are included.
     annotation_warnings: Store<ObjectRef, (), (Arc<str>, String)>,
     /// By Service, then by the slice's name.
@@ -68,7 +71,7 @@ pub(crate) struct Stores {
     any_policy: Store<(), (), ()>,
     /// The users of a port group name: policies, and `None` for anything else.
     port_group_users: Store<Arc<str>, Option<Box<Name>>, Option<Name>>,
-    /// The address sets and port groups in the northbound database.
+    /// The address sets, port groups, load balancers and meters in the northbound database.
     in_database: Store<RowKey, (), ()>,
     /// The objects of a kind that have a link, the oldest first.
     linked: BTreeMap<(Kind, Link), BTreeMap<Age, Object>>,
@@ -99,6 +102,7 @@ impl Stores {
             host_ports: Index::default(),
             awaited: &[],
             objects: BTreeMap::new(),
+            counts: BTreeMap::new(),
             annotation_warnings: Store::new(StoreKey::AnnotationWarning),
             slices: Store::new(StoreKey::Endpoints),
             any_policy: Store::new(|()| StoreKey::AnyPolicy),
@@ -174,10 +178,13 @@ impl Stores {
             self.select(old, new);
             self.changed.extend([StoreKey::List(reference.kind), StoreKey::Object(reference.clone())]);
         }
-        match new {
+        let replaced = match new {
             Some(new) => self.objects.insert(reference, new.clone()),
             None => self.objects.remove(&reference),
         };
+        if replaced.is_some() != exists {
+            self.count_object(object.kind(), exists);
+        }
         if object.kind() == Kind::NetworkPolicy {
             let any = self.of_kind(Kind::NetworkPolicy).next().is_some();
             self.any_policy.set((), (), any.then_some(()));

@@ -208,7 +208,7 @@ impl<'a> StoreReader<'a> {
         self.stores.host_ports.get(node.into()).copied()
     }
 
-    /// Whether the northbound database has this address set or port group.
+    /// Whether the northbound database has this address set, port group, load balancer or meter.
     pub(crate) fn in_database(self, table: Table, name: &str) -> bool {
         self.read(&self.stores.in_database, RowKey::new(table, name)).next().is_some()
     }
