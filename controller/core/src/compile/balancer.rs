@@ -21,6 +21,9 @@ pub(crate) const SERVICES_OWNER: (&str, &str) = ("weir-owner", "services");
 pub(crate) const VARIABLE: &str = "weir_";
 /// Tier and priority of the ClusterIP ACLs, ahead of all policies.
 const RANK: (i64, i64) = (0, 1000);
+/// OVN installs a reject twice: for new connections, and with this bit for those that it has allowed. Leaving the latter
+/// out saves every node a flow for each ClusterIP and subnet.
+const NOT_YET_ALLOWED: &str = "reg0[10] == 0";
 /// With `--service-shards=auto`, this many Services get that many shards.
 const MANY_SERVICES: usize = 256;
 const AUTOMATIC_SHARDS: u8 = 64;
@@ -217,7 +220,8 @@ pub(super) fn cluster_ips(view: &dyn View, vpc: &str, facts: &mut Facts) {
     acl::address_sets(&sets, facts);
     for switch in switches(view, vpc) {
         for family in FAMILIES {
-            let matching = format!("{}.dst == ${}", acl::ip(family), rows::address_set(&sets, family).key);
+            let set = rows::address_set(&sets, family).key;
+            let matching = format!("{}.dst == ${set} && {NOT_YET_ALLOWED}", acl::ip(family));
             Direction::Egress.acl(&switch, RANK, &matching, "reject").add(facts);
         }
         Direction::Ingress.acl(&switch, RANK, "ip && flags.loopback == 1", "allow-related").add(facts);
