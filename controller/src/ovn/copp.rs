@@ -1,10 +1,11 @@
 //! Attaches the meters that the core writes to their switches and routers, through `Copp` rows.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller_core::compile::meters::{PREFIX, copp_meters, copp_name};
+use controller_core::compile::meters::{PREFIX, SHARED_PREFIX, SHARED_SETS, copp_meters, copp_name};
 use controller_core::model::facts::Table;
 use ovsdb::{Operation, Options, Replica, Row, RowChange, Uuid, Value};
 
@@ -20,7 +21,7 @@ pub(crate) fn options(settings: &Settings) -> Result<Options, String> {
         .table(COPP, ["name", "meters"])
         .table(Table::Meter.name(), ["name"]);
     for table in HOLDERS {
-        options = options.table(table.name(), ["name", "copp"]);
+        options = options.table(table.name(), ["name", "copp", "external_ids"]);
     }
     Ok(options)
 }
@@ -43,6 +44,8 @@ struct Index {
     related: BTreeMap<String, Related>,
     /// The names to compare next.
     changed: BTreeSet<String>,
+    /// The shared `Copp` rows, as of the last plan.
+    shared: Vec<Uuid>,
 }
 
 impl Reconciler for Index {
@@ -65,9 +68,20 @@ impl Reconciler for Index {
 
     /// The writes for the changed names. A name is compared again until it needs none.
     fn plan(&mut self, _: &Replica) -> Option<Vec<Operation>> {
+        let following = self.related.range(SHARED_PREFIX.to_owned()..);
+        let shared = following.take_while(|(name, _)| name.starts_with(SHARED_PREFIX));
+        let mut shared = Vec::from_iter(shared.flat_map(|(_, related)| related.copp.keys().copied()));
+        // The first few must not get all holders.
+        if shared.len() < SHARED_SETS {
+            shared.clear();
+        }
+        if self.shared != shared {
+            self.shared = shared;
+            self.changed.extend(self.related.keys().cloned());
+        }
         let mut operations = Vec::new();
         self.changed.retain(|name| {
-            let needed = self.related.get(name).map(|related| related.plan(name)).unwrap_or_default();
+            let needed = self.related.get(name).map(|related| related.plan(name, &self.shared)).unwrap_or_default();
             let open = !needed.is_empty();
             operations.extend(needed);
             open
@@ -111,10 +125,12 @@ impl Index {
 
 impl Related {
     /// A switch or router that has someone else's `Copp` row keeps it.
-    fn plan(&self, name: &str) -> Vec<Operation> {
+    fn plan(&self, name: &str, shared: &[Uuid]) -> Vec<Operation> {
         let exists = |meter: &str| self.meters.values().any(|row| row.str("name") == Some(meter));
-        if self.holders.is_empty() || !copp_meters(name).all(|(_, meter)| exists(&meter)) {
-            return self.copp.keys().map(|uuid| Operation::delete(COPP).by_uuid(*uuid).build()).collect();
+        let is_wanted = !self.holders.is_empty() || name.starts_with(SHARED_PREFIX);
+        if !is_wanted || !copp_meters(name).all(|(_, meter)| exists(&meter)) {
+            let deletions = self.copp.keys().map(|uuid| Operation::delete(COPP).by_uuid(*uuid).build());
+            return deletions.chain(self.share(shared)).collect();
         }
         let meters = Value::string_map(copp_meters(name));
         let copp = self.copp.values().next();
@@ -126,14 +142,27 @@ impl Related {
             Some(row) if row.get("meters") == Some(&meters) => None,
             Some(_) => Some(Operation::update(COPP).by_uuid(uuid).column("meters", meters).build()),
         };
-        let lacks =
-            |holder: &&Arc<Row>| holder.get("copp").is_some_and(|copp| copp.set_uuids().next().is_none());
-        let attach = self.holders.values().filter(lacks).map(|holder| {
-            Operation::update(&**holder.table())
-                .by_uuid(holder.uuid)
-                .column("copp", Value::uuids([uuid]))
-                .build()
-        });
-        write.into_iter().chain(attach).collect()
+        let lacking = self.holders.values().filter(|holder| attached(holder).is_none_or(|copp| shared.contains(&copp)));
+        write.into_iter().chain(lacking.map(|holder| attach(holder, uuid))).collect()
     }
+
+    /// Gives Weir's switches and routers one of the shared rows at random, so that a tenant cannot choose its neighbors.
+    fn share(&self, shared: &[Uuid]) -> impl Iterator<Item = Operation> {
+        let lacks = |holder: &&Arc<Row>| {
+            holder.map_get("external_ids", "vendor") == Some(crds::keys::VENDOR)
+                && attached(holder).is_none_or(|copp| self.copp.contains_key(&copp))
+        };
+        self.holders.values().filter(lacks).filter_map(|holder| {
+            let hash = RandomState::new().hash_one(holder.uuid) as usize;
+            Some(attach(holder, shared[hash.checked_rem(shared.len())?]))
+        })
+    }
+}
+
+fn attached(holder: &Row) -> Option<Uuid> {
+    holder.get("copp")?.set_uuids().next()
+}
+
+fn attach(holder: &Row, copp: Uuid) -> Operation {
+    Operation::update(&**holder.table()).by_uuid(holder.uuid).column("copp", Value::uuids([copp])).build()
 }

@@ -18,6 +18,7 @@ mod pause;
 pub mod reconcile;
 pub(crate) mod rerouted;
 pub(crate) mod service_links;
+pub(crate) mod shared_meters;
 pub(crate) mod tunnel_guard;
 pub mod underlay;
 pub mod underlay_lb;

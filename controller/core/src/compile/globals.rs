@@ -15,6 +15,7 @@ pub(super) fn compile(view: &dyn View) -> Facts {
     let ids = super::interconnection::compile(view, ("kube-ovn-version", &config.version), &mut facts);
     options(config, drops_invalid(view)).column("external_ids", ids).add(&mut facts);
     node_gate(view, &mut facts);
+    super::meters::shared(view, &mut facts);
     super::nat::external_config::compile(view, &mut facts);
     let mut objects = vec![
         (Kind::Vpc, &config.cluster_router, vpc(view, &mut facts)),

@@ -1,15 +1,23 @@
 //! Meters on the packets that OVS sends to ovn-controller. Each switch and router has its own, so that a flood in
 //! one leaves the others their share.
+//!
+//! northd's work grows with the square of the number of meters. In a cluster with many subnets, custom VPCs therefore
+//! share a fixed number of them, and a node gives each switch and router a copy of one that drops packets.
 
+use crds::scale::{SHARED_METER_MARK, SUBNETS_WITH_SHARED_METERS};
 use ovsdb::Value;
 
 use super::rows;
 pub use crate::compat::compile::copp_name;
 use crate::compile::view::View;
-use crate::model::compiled::{Facts, RowKey, Table};
+use crate::model::compiled::{Facts, Kind, RowKey, Table};
 
 /// Name prefix of these meters, and of the `Copp` rows that refer to them.
 pub const PREFIX: &str = "weir_limit_";
+/// Name prefix of the shared ones.
+pub const SHARED_PREFIX: &str = "weir_limit_shared_";
+/// The number of shared `Copp` rows.
+pub const SHARED_SETS: usize = 32;
 
 /// The protocols of a `Copp` row by meter. Errors, which are easy to provoke, do not starve address resolution.
 /// BFD has no meter, since a lost packet would move a gateway.
@@ -34,8 +42,33 @@ pub fn copp_meters(copp: &str) -> impl Iterator<Item = (&'static str, String)> {
     })
 }
 
-/// Adds the meters of a switch or router.
-pub(super) fn control_plane(view: &dyn View, table: Table, name: &str, facts: &mut Facts) {
+fn are_shared(view: &dyn View) -> bool {
+    let first = || format!("{SHARED_PREFIX}0_{}", CLASSES[0].0);
+    view.stores().isolation().control_plane_rate > 0
+        && view.stores().has_many::<SUBNETS_WITH_SHARED_METERS>(Kind::Subnet, Table::Meter, first)
+}
+
+/// Adds the shared meters, if the cluster needs them.
+pub(super) fn shared(view: &dyn View, facts: &mut Facts) {
+    if !are_shared(view) {
+        return;
+    }
+    let rate = view.stores().isolation().control_plane_rate;
+    for set in 0..SHARED_SETS {
+        for (class, _) in CLASSES {
+            add(&format!("{SHARED_PREFIX}{set}_{class}"), rate, rate.saturating_add(SHARED_METER_MARK), facts);
+        }
+    }
+}
+
+/// Adds the meters of a switch or router of this VPC.
+pub(super) fn of_vpc(view: &dyn View, vpc: &str, table: Table, name: &str, facts: &mut Facts) {
+    if *vpc == *view.config().cluster_router || !are_shared(view) {
+        control_plane(view, table, name, facts);
+    }
+}
+
+fn control_plane(view: &dyn View, table: Table, name: &str, facts: &mut Facts) {
     let rate = view.stores().isolation().control_plane_rate;
     for (class, _) in CLASSES.iter().filter(|_| rate > 0) {
         add(&format!("{}_{class}", copp_row_name(table, name)), rate, rate, facts);

@@ -52,7 +52,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let object = ObjectRef::cluster(Kind::Subnet, name.clone());
     let usage = view.usage(name);
     if subnet.is_ovn() && !subnet.never_accepted {
-        meters::control_plane(view, Table::LogicalSwitch, name, &mut facts);
+        meters::of_vpc(view, &subnet.spec.vpc, Table::LogicalSwitch, name, &mut facts);
     }
     let mut outcome = Outcome::default();
     if subnet.supported && subnet.invalid.is_none() && subnet.is_ovn() {

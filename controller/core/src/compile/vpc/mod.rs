@@ -60,7 +60,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     }
     let spec = vpc.as_ref().map(|vpc| vpc.spec.clone()).unwrap_or_default();
     router(view, name, &spec, &mut facts);
-    super::meters::control_plane(view, Table::LogicalRouter, name, &mut facts);
+    super::meters::of_vpc(view, name, Table::LogicalRouter, name, &mut facts);
     if view.config().enable_lb {
         Balancer::permanent(view, name).iter().for_each(|balancer| balancer.add(view, &mut facts));
     }
