@@ -5,6 +5,7 @@
 pub mod drift;
 pub mod hostnet;
 pub mod install;
+pub(crate) mod neighbors;
 pub(crate) mod nft;
 
 pub use ::host::{firewall, netlink, sys};

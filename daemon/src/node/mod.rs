@@ -22,6 +22,7 @@ pub(crate) mod shared_meters;
 pub(crate) mod tunnel_guard;
 pub mod underlay;
 pub mod underlay_lb;
+pub(crate) mod upstream_gateways;
 pub(crate) mod version;
 
 #[doc(hidden)]

@@ -24,6 +24,8 @@ pub(crate) enum Link {
     EipPort(Arc<str>, Protocol, u16),
     /// A VpcNatGateway, or the ConfigMap that made a node a gateway.
     Gateway(Arc<str>),
+    /// The external subnet in which an OvnEip is the address of a router.
+    RouterIn(Arc<str>),
     /// A QoSPolicy.
     Qos(Arc<str>),
     /// The VPC whose egress it steers, whose DNS it serves, or whose router serves it; empty for the default VPC.
@@ -242,6 +244,11 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
         }
         Object::TenantNetwork(_) => links.push(of_namespace(&meta.namespace)),
         _ => {}
+    }
+    if let Object::OvnEip(eip) = object
+        && eip.spec.r#type == "lrp"
+    {
+        links.push(Link::RouterIn(eip.spec.external_subnet.as_str().into()));
     }
     if PoolSettings::may_serve_load_balancers(object) {
         links.push(load_balancer_pools());

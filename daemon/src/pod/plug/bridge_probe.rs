@@ -7,24 +7,18 @@
 use std::io;
 use std::net::IpAddr;
 
-use sha2::{Digest, Sha256};
-use tokio::io::unix::AsyncFd;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::Plugger;
 use super::add::failed;
-use super::conflict::{PAUSE, PROBE_MAC_PREFIX, PROBES, UNANSWERED, taken};
+use super::conflict::{PAUSE, PROBES, UNANSWERED, taken};
 use super::error::PlugError;
 use super::target::Target;
 use crate::host::netlink::Mac;
-use crate::host::sys::{ArpSocket, arp_probe, neighbor_answer, neighbor_solicitation};
+use crate::host::neighbors::Neighbors;
 
 pub(super) struct BridgeProbe {
-    arp: AsyncFd<ArpSocket>,
-    ipv6: AsyncFd<ArpSocket>,
-    /// 0 is untagged.
-    vlan: u16,
-    source: [u8; 6],
+    neighbors: Neighbors,
     /// An answer from this MAC comes from the same interface, in its earlier sandbox or on a VM's earlier node.
     pod_mac: Mac,
     addresses: Vec<IpAddr>,
@@ -47,20 +41,15 @@ impl BridgeProbe {
         }
         let Some((bridge, vlan)) = physical_network(plugger, &target.wanted.subnet)? else { return Ok(None) };
         let netlink = &plugger.host.netlink;
-        let index = netlink.require_link(&bridge).await.map_err(failed)?.index;
+        let bridge = netlink.require_link(&bridge).await.map_err(failed)?;
         if vlan == 0 {
-            let own = netlink.addresses(Some(index)).await.map_err(failed)?;
+            let own = netlink.addresses(Some(bridge.index)).await.map_err(failed)?;
             if let Some(address) = own.iter().find(|address| addresses.contains(&address.net.addr())) {
                 return Err(taken(address.net.addr(), &format!(" {}", plugger.node)));
             }
         }
-        // One MAC for each node and VLAN, because switches may limit the MACs of a port.
-        let hash = Sha256::digest(format!("{}/{bridge}/{vlan}", plugger.node));
-        let source = [PROBE_MAC_PREFIX[0], PROBE_MAC_PREFIX[1], hash[0], hash[1], hash[2], hash[3]];
-        let open = move || [false, true].map(|ipv6| ArpSocket::for_answers(index, ipv6, source));
-        let sockets = plugger.host.namespace.run_async(open).await.map_err(socket_error)?;
-        let [arp, ipv6] = sockets.map(|socket| socket.and_then(ArpSocket::watched).map_err(socket_error));
-        Ok(Some(Self { arp: arp?, ipv6: ipv6?, vlan, source, pod_mac: target.interface.mac, addresses }))
+        let neighbors = Neighbors::open(&plugger.host, &plugger.node, &bridge, vlan).await.map_err(socket_error)?;
+        Ok(Some(Self { neighbors, pod_mac: target.interface.mac, addresses }))
     }
 
     /// Probes the addresses, and returns whether an answer of a gateway showed that an owner would have been heard.
@@ -72,18 +61,12 @@ impl BridgeProbe {
         let mut answered = false;
         while rounds > 0 {
             for address in self.addresses.iter().chain(gateways) {
-                self.send(*address).map_err(socket_error)?;
+                self.neighbors.ask(*address).map_err(socket_error)?;
             }
             let end = Instant::now() + PAUSE;
-            while Instant::now() < end
-                && let Ok(frame) = timeout_at(end, self.receive()).await
-            {
-                let Some((address, owner)) = neighbor_answer(&frame.map_err(socket_error)?, self.source)
-                else {
-                    continue;
-                };
-                if self.addresses.contains(&address) && Mac(owner) != self.pod_mac {
-                    return Err(taken(address, &format!(" with MAC {}", Mac(owner))));
+            while let Some((address, owner)) = self.neighbors.answer(end).await.map_err(socket_error)? {
+                if self.addresses.contains(&address) && owner != self.pod_mac {
+                    return Err(taken(address, &format!(" with MAC {owner}")));
                 }
                 if !answered && gateways.contains(&address) {
                     answered = true;
@@ -93,26 +76,6 @@ impl BridgeProbe {
             rounds -= 1;
         }
         Ok(answered)
-    }
-
-    fn send(&self, address: IpAddr) -> io::Result<()> {
-        let mut frame = match address {
-            IpAddr::V4(address) => arp_probe(self.source, address),
-            IpAddr::V6(address) => neighbor_solicitation(self.source, address),
-        };
-        if self.vlan != 0 {
-            let [high, low] = self.vlan.to_be_bytes();
-            frame.splice(12..12, [0x81, 0x00, high, low]);
-        }
-        self.arp.get_ref().send(&frame)
-    }
-
-    async fn receive(&self) -> io::Result<Vec<u8>> {
-        let readable = tokio::io::Interest::READABLE;
-        tokio::select! {
-            frame = self.arp.async_io(readable, ArpSocket::receive) => frame,
-            frame = self.ipv6.async_io(readable, ArpSocket::receive) => frame,
-        }
     }
 }
 

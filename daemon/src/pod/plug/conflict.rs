@@ -11,6 +11,7 @@ use tokio::io::unix::AsyncFd;
 use super::add::failed;
 use super::container::Container;
 use super::error::PlugError;
+use crate::host::neighbors::PROBE_MAC_PREFIX;
 use crate::host::netlink::{Link, Mac, Monitor};
 use crate::host::sys::{ArpMessage, ArpSocket, Namespace, arp_probe};
 
@@ -19,8 +20,6 @@ pub(super) const PROBES: u32 = 3;
 pub(super) const PAUSE: Duration = Duration::from_millis(150);
 /// Probes while the gateway is silent. Some routers ignore them, so this ends.
 pub(super) const UNANSWERED: u32 = 10;
-/// The start of the MACs from which nodes send their own probes.
-pub(super) const PROBE_MAC_PREFIX: [u8; 2] = [0x02, 0x57];
 
 /// Probes the IPv4 addresses, and returns whether an answer of the gateway showed that an owner would have been heard.
 ///

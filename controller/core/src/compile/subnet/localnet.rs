@@ -3,13 +3,15 @@
 
 use std::sync::Arc;
 
+use crds::scale::ROUTERS_WITHOUT_BROADCASTS;
 use crds::{SubnetSpec, names, net};
 use ovsdb::Value;
 
 use super::super::rows;
 use crate::compile::view::View;
 use crate::model::compiled::ObjectRef;
-use crate::model::compiled::{Facts, Keep, RowKey, Table};
+use crate::model::compiled::{Column, Facts, Keep, Kind, RowKey, Table};
+use crate::model::links::Link;
 use crate::model::io::Config;
 use crate::model::projected::PodView;
 use crate::model::watched::Node;
@@ -89,6 +91,32 @@ pub(super) fn rows(view: &dyn View, name: &Arc<str>, spec: &SubnetSpec, facts: &
         .keys("options", [Some(("network_name", &*segment.network)), serving].into_iter().flatten())
         .ids(&ids)
         .add(facts);
+}
+
+/// Adds to the switch's `other_config` whether broadcast ARP requests reach all routers. Where they do not, the gateway
+/// nodes tell the routers about a new MAC of the subnet's gateway.
+pub(super) fn limit_broadcasts(view: &dyn View, name: &Arc<str>, spec: &SubnetSpec, other_config: Option<Column>) -> Option<Column> {
+    const KEY: &str = "broadcast-arps-to-all-routers";
+    const WITH_QUERIER: [&str; 6] = {
+        let [snoop, querier, eth, ip4, ip6] = super::querier::KEYS;
+        [KEY, snoop, querier, eth, ip4, ip6]
+    };
+    if spec.vlan.is_empty() {
+        return other_config;
+    }
+    let routers = view.stores().linked_objects(Kind::OvnEip, Link::RouterIn(name.clone()));
+    let setting = match routers.take(ROUTERS_WITHOUT_BROADCASTS).count() {
+        0 => return other_config,
+        ROUTERS_WITHOUT_BROADCASTS => Some((KEY, "false")),
+        _ => None,
+    };
+    Some(match &other_config {
+        Some(Column::Map(querier)) => {
+            let keys = querier.keys.iter().map(|(key, value)| (&**key, &**value));
+            Column::map_without(keys.chain(setting), &WITH_QUERIER)
+        }
+        _ => Column::map_without(setting, &[KEY]),
+    })
 }
 
 /// Warns about a pod on a node that lacks its provider network.
