@@ -4,7 +4,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use super::{Backend, Reach, Service, variables};
+use super::{Backend, Reach, Service};
 use crate::compile::rows;
 use crate::model::isolation::OVER_BUDGET;
 use crate::model::watched::NamedPort;
@@ -47,8 +47,7 @@ impl<'a> Service<'a> {
     fn in_force(&self, vpc: &Arc<str>, ip: IpAddr, port: &NamedPort, reach: Reach) -> Option<usize> {
         let stores = self.view.stores();
         if reach != Reach::Cluster {
-            let [_, backends] = variables(vpc, ip, port);
-            return stores.backends_in_force(&backends).map(|(_, count)| *count).max();
+            return self.nearby_in_force(vpc, ip, port, reach);
         }
         // The name of a shard starts with that of its load balancer.
         let balancer = self.balancer(vpc, ip, port, reach).row(self.view.config());

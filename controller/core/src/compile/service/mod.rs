@@ -6,6 +6,7 @@ mod budget;
 mod conflicts;
 mod load_balancer;
 mod node_port;
+mod nearby;
 pub(super) mod pools;
 mod precedence;
 mod router;
@@ -15,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use crds::{hints, net};
+use crds::net;
 
 use super::{balancer, rows};
 use crate::compile::lookup::lb_rules;
@@ -23,8 +24,7 @@ use crate::compile::view::View;
 use crate::model::compiled::{EntryFact, Facts, Keep, Kind, ObjectRef, RowKey, Table};
 use crate::model::isolation::RESTRICTED;
 use crate::model::projected::{Balancer, SharedUnit};
-use crate::model::strings::digest;
-use crate::model::watched::{Endpoint, NamedPort, Node, Parsed, ServiceSpec};
+use crate::model::watched::{Endpoint, NamedPort, Parsed, ServiceSpec};
 use budget::Served;
 
 #[derive(Clone, Copy)]
@@ -135,12 +135,6 @@ pub(super) fn compile(view: &dyn View, parsed: &Parsed<ServiceSpec>) -> Facts {
     service.facts
 }
 
-/// The template variables of a VIP's address and of its backends.
-fn variables(vpc: &str, ip: IpAddr, port: &NamedPort) -> [String; 2] {
-    let id = digest(&(vpc, ip, port.protocol, port.port));
-    ["vip", "backends"].map(|what| format!("{}{what}_{id}", balancer::VARIABLE))
-}
-
 fn has_hints(backends: &[Backend<'_>]) -> bool {
     backends.iter().any(|backend| backend.endpoint.hints.is_some())
 }
@@ -161,20 +155,6 @@ impl Service<'_> {
             None if has_hints(backends) => Reach::Hinted,
             _ => Reach::Cluster,
         }
-    }
-
-    /// The ready backends that are meant for a node.
-    fn hinted<'b>(&self, node: &str, backends: &[Backend<'b>]) -> Vec<Backend<'b>> {
-        let zone =
-            self.view.stores().named::<Node>(node).and_then(|node| node.meta.labels.get(hints::ZONE_LABEL));
-        let mut ready: Vec<_> = backends.iter().filter(|backend| backend.endpoint.ready).copied().collect();
-        hints::retain_closest(
-            &mut ready,
-            |it| it.endpoint.hints.as_deref(),
-            node,
-            zone.map_or("", |zone| zone),
-        );
-        ready
     }
 
     /// Whether its ClusterIP is an address of a custom VPC's subnet, which it reports.
@@ -234,20 +214,22 @@ impl Service<'_> {
                 continue;
             }
             let balancer = self.balancer(vpc, ip, port, reach).shard_of(self.view, ip);
-            let (vip, targets) = match reach {
+            let entries = match reach {
                 Reach::Cluster => {
-                    (SocketAddr::new(ip, port.port).to_string(), self.targets(served, &backends))
+                    vec![(SocketAddr::new(ip, port.port).to_string(), self.targets(served, &backends))]
                 }
-                _ => self.per_node(vpc, ip, served, reach, &backends),
+                _ => self.nearby(vpc, ip, served, reach, &backends),
             };
-            self.set(balancer.row(self.view.config()), &vip, &targets);
             let maybe_userspace = self.view.config().userspace != Some(false);
-            if balancer.affinity.is_some()
-                && balancer.template.is_none()
-                && maybe_userspace
-                && balancer::learns_clients(self.view)
-            {
-                self.pass_retransmits(&balancer, &targets, &backends);
+            for (vip, targets) in entries {
+                self.set(balancer.row(self.view.config()), &vip, &targets);
+                if balancer.affinity.is_some()
+                    && balancer.template.is_none()
+                    && maybe_userspace
+                    && balancer::learns_clients(self.view)
+                {
+                    self.pass_retransmits(&balancer, &targets, &backends);
+                }
             }
             if balancer.is_on_demand(self.view) {
                 rows::need(&mut self.facts, SharedUnit::LoadBalancer(balancer));
@@ -268,39 +250,6 @@ impl Service<'_> {
             self.set(balancer.row(self.view.config()), target, target);
         }
         rows::need(&mut self.facts, SharedUnit::LoadBalancer(balancer));
-    }
-
-    /// Adds each node's backends as template variables, and returns the VIP and backends that refer to them.
-    /// The VIP is a variable too, since a template cannot hold an IPv6 literal. A node without backends gets
-    /// an empty list: ovn-controller 25.03 can miss the removal of a variable and keep its flows.
-    fn per_node(
-        &mut self,
-        vpc: &str,
-        ip: IpAddr,
-        served: Served<'_>,
-        reach: Reach,
-        backends: &[Backend<'_>],
-    ) -> (String, String) {
-        let [vip_variable, targets_variable] = variables(vpc, ip, served.port);
-        let mut by_node: BTreeMap<Arc<str>, Vec<Backend<'_>>> = BTreeMap::new();
-        let fallback = if reach == Reach::Local { String::new() } else { self.targets(served, backends) };
-        for backend in backends {
-            by_node.entry(backend.endpoint.node.clone().unwrap_or_default()).or_default().push(*backend);
-        }
-        for node in self.view.node_names().iter() {
-            let near = if reach == Reach::Hinted {
-                self.hinted(node, backends)
-            } else {
-                by_node.remove(node).unwrap_or_default()
-            };
-            let local = self.targets(served, &near);
-            let Some(chassis) = self.view.node(node).and_then(|node| node.chassis.clone()) else { continue };
-            let row = RowKey::new(Table::ChassisTemplateVar, chassis.clone());
-            self.set(row.clone(), &vip_variable, &ip.to_string());
-            self.set(row, &targets_variable, if local.is_empty() { &fallback } else { &local });
-            rows::need(&mut self.facts, SharedUnit::ChassisVariables(chassis));
-        }
-        (format!("^{vip_variable}:{}", served.port.port), format!("^{targets_variable}"))
     }
 
     /// The ready backends of a port or, as in kube-proxy, the draining ones if none is ready.
