@@ -18,7 +18,7 @@ const USAGE_EACH_MS: u64 = 20;
 /// But not longer than this.
 const USAGE_LONGEST_MS: u64 = 10_000;
 /// The API server sends each status to every node. One subnet's ranges may take this many bytes per millisecond.
-const WATCH_BYTES_PER_MS: usize = 3000;
+const WATCH_BYTES_PER_MS: usize = 100;
 const LONGEST_PERIOD_MS: u64 = 60_000;
 
 /// Whether a status of this size may be written again, given the times of the last round of updates and of this one.
@@ -91,9 +91,10 @@ mod tests {
     use super::*;
 
     #[rstest::rstest]
-    #[case(150_000, 10, 600)]
-    #[case(1000, 1000, 600)]
-    #[case(150_000, 1000, 12)]
+    #[case(10_000, 10, 600)]
+    #[case(100, 1000, 600)]
+    #[case(5000, 1000, 12)]
+    #[case(150_000, 1000, 10)]
     fn a_large_status_is_written_less_often_in_a_large_cluster(
         #[case] bytes: usize,
         #[case] nodes: usize,
