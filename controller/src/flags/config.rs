@@ -16,6 +16,11 @@ impl Flags {
         config.secondary = self.values.non_primary_cni_mode;
         config.provider_pools = self.values.enable_lb_svc;
         config.flows = env(crds::flows::ENABLED).is_some_and(|value| value == "true");
+        config.stateless_pods = self.values.enable_stateless_pods;
+        if config.stateless_pods && config.flows {
+            let problem = "flow records need connection tracking".to_owned();
+            return Err(invalid("--enable-stateless-pods", problem, "turn one of them off"));
+        }
         let shards = self.values.service_shards.trim();
         config.automatic_shards = shards.eq_ignore_ascii_case("auto");
         if !config.automatic_shards {

@@ -183,6 +183,8 @@ fn interface(
         acls::join_vlan(&allocation.subnet, &subnet, &allocation.port, facts);
         if confined.is_some() {
             acls::join_restricted(&allocation.subnet, &subnet, &allocation.port, facts);
+        } else if !grouped {
+            super::subnet::stateless::join(view, object, &subnet, &allocation, facts);
         }
         if nic.provider == keys::DEFAULT_PROVIDER {
             eip = nat::pod::add(view, object, serving, &allocation, facts);

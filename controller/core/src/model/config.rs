@@ -27,6 +27,8 @@ pub struct Config {
     pub provider_pools: bool,
     /// `--enable-flow-records`: connections that no rule decides about are recorded too.
     pub flows: bool,
+    /// `--enable-stateless-pods`: traffic between pods that no rule concerns is not tracked.
+    pub stateless_pods: bool,
 }
 
 impl Deref for Config {

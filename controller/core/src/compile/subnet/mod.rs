@@ -8,6 +8,7 @@ pub(super) mod localnet;
 pub(crate) mod querier;
 pub(super) use localnet::network_problem;
 mod spec;
+pub(super) mod stateless;
 mod status;
 mod topology;
 pub(crate) mod u2o;
@@ -70,6 +71,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         topology::vips(view, name, &subnet, &usage, &mut facts);
         dhcp::rows(view, name, &subnet, &mut facts);
         outcome.acls = acls::rows(view, name, &subnet.spec, &mut facts);
+        stateless::rows(view, name, &subnet.spec, &mut facts);
         super::audit::record_defaults(view, name, &subnet.spec, &mut facts);
         if gateway::centralized(view, &subnet) {
             outcome.gateway = gateway::rows(view, name, &subnet, &mut facts);

@@ -4,12 +4,12 @@ use crds::names::{REFUSED_GROUP, RESTRICTED_GROUP};
 
 use super::TaggedRow;
 use crate::compile::meters;
-use crate::compile::rows::VLAN_GROUP;
+use crate::compile::rows::{STATELESS_GROUP, VLAN_GROUP};
 use crate::model::compiled::Table;
 
 pub(super) fn claim(table: Table, row: &TaggedRow<'_>, parent: Option<&str>) -> bool {
     let group = |name: &str| {
-        [RESTRICTED_GROUP, REFUSED_GROUP, VLAN_GROUP].iter().any(|prefix| name.starts_with(prefix))
+        [RESTRICTED_GROUP, REFUSED_GROUP, VLAN_GROUP, STATELESS_GROUP].iter().any(|prefix| name.starts_with(prefix))
     };
     match table {
         Table::PortGroup => row.vendor() && group(row.name()),
