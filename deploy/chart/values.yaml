@@ -240,6 +240,8 @@ tenantNetworks:
 # Records of allowed and denied connections, for `weir flows` and audit mode.
 flows:
   enabled: false
+  # The share of allowed connections that are recorded. Denied ones always are.
+  samplePercent: 100
   # IPFIX collectors that get them too, as IP:PORT.
   collectors: []
 

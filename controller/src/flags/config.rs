@@ -7,6 +7,7 @@ use super::settings::{SettingError, invalid};
 
 pub(super) const TYPE: &str = "OVS_DATAPATH_TYPE";
 pub(super) const MTU: &str = "OVERLAY_MTU";
+pub(super) const SAMPLE_PERCENT: &str = "WEIR_FLOW_SAMPLE_PERCENT";
 
 impl Flags {
     /// All of the configuration except [`Config::base`].
@@ -16,6 +17,13 @@ impl Flags {
         config.secondary = self.values.non_primary_cni_mode;
         config.provider_pools = self.values.enable_lb_svc;
         config.flows = env(crds::flows::ENABLED).is_some_and(|value| value == "true");
+        if let Some(text) = env(SAMPLE_PERCENT).filter(|text| !text.is_empty()) {
+            config.sample_percent = match text.trim().trim_end_matches('%').parse() {
+                Ok(100) => None,
+                Ok(percent @ 1..100) => Some(percent),
+                _ => return Err(invalid("--flow-sample-percent", format!("`{text}` is out of range"), "give 1 to 100")),
+            };
+        }
         config.stateless_pods = self.values.enable_stateless_pods;
         if config.stateless_pods && config.flows {
             let problem = "flow records need connection tracking".to_owned();

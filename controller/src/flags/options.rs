@@ -82,6 +82,7 @@ impl Flags {
             crds::flows::ENABLED => return self.flows_given.then(|| values.enable_flow_records.to_string()),
             super::config::TYPE => &values.datapath_type,
             super::config::MTU => &values.overlay_mtu,
+            super::config::SAMPLE_PERCENT => &values.flow_sample_percent,
             WEBHOOK_ROUTE => &values.webhook_route,
             WEBHOOK_PORT => &values.webhook_port,
             WEBHOOK_ORDERING => &values.webhook_ordering,

@@ -171,6 +171,8 @@ flags! {
     node_local_dns_ip: Text = (FEAT, "node-local-dns-ip", "", Active, "Comma-separated IP addresses of the node-local DNS cache"),
     enable_flow_records: Bool = (FEAT, "enable-flow-records", "false", Active,
       "Sample ACLs and serve flow records. Defaults to env WEIR_FLOWS (Weir only)"),
+    flow_sample_percent: Text = (FEAT, "flow-sample-percent", "", Active,
+      "Record this share of the allowed connections, 1 to 100. Defaults to env WEIR_FLOW_SAMPLE_PERCENT, or 100 (Weir only)"),
     enable_stateless_pods: Bool = (FEAT, "enable-stateless-pods", "false", Active,
       "Skip connection tracking between pods of one subnet that no policy, security group or Service selects (Weir only)"),
     webhook_port: Text = (FEAT, "webhook-port", "", Active,

@@ -45,6 +45,7 @@ pub(super) struct Server {
     api: Api,
     questions: Questions,
     rules: Rules,
+    sample_percent: Option<u8>,
     nodes: Nodes,
     open: Slots,
     turns: Slots,
@@ -92,11 +93,12 @@ pub(super) async fn list(
 }
 
 impl Server {
-    pub(super) fn new(api: Api, questions: Questions, rules: Rules) -> Self {
+    pub(super) fn new(api: Api, questions: Questions, rules: Rules, sample_percent: Option<u8>) -> Self {
         Self {
             api,
             questions,
             rules,
+            sample_percent,
             nodes: Nodes::default(),
             open: Slots::per_client(OPEN_PER_NAMESPACE),
             turns: Slots::per_client(1),
@@ -162,6 +164,9 @@ impl Server {
             batch
                 .warnings
                 .push("some reused addresses show only their last pod; ask for a shorter time".into());
+        }
+        if let Some(percent) = self.sample_percent {
+            batch.warnings.push(format!("only {percent}% of the allowed connections are recorded, so audits and suggested policies miss some"));
         }
         let mut records = batch.items.into_iter();
         while records.len() > 0 {

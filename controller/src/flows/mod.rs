@@ -15,6 +15,7 @@ use std::time::Duration;
 use anyhow::Context;
 use axum::routing::get;
 use axum::{Json, Router};
+use controller_core::model::config::Config;
 use crds::flows::API;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -34,17 +35,17 @@ const ROTATION_CHECK: Duration = Duration::from_secs(10);
 
 /// Starts sampling and the API, or removes what is left of the former.
 pub(crate) fn start(
-    enabled: bool,
+    config: &Config,
     settings: &Settings,
     api: &Api,
     (authority, questions): (LeaderGuard, Questions),
     stop: &CancellationToken,
 ) -> Result<(), String> {
-    let rules = enabled.then(Rules::default);
-    let sampling = samples::run(samples::options(settings, enabled)?, rules.clone(), authority);
+    let rules = config.flows.then(Rules::default);
+    let sampling = samples::run(samples::options(settings, config.flows)?, rules.clone(), config.sample_percent, authority);
     tokio::spawn(stop.clone().run_until_cancelled_owned(sampling));
     let Some(rules) = rules else { return Ok(()) };
-    let server = Arc::new(Server::new(api.clone(), questions, rules));
+    let server = Arc::new(Server::new(api.clone(), questions, rules, config.sample_percent));
     let api = api.clone();
     tokio::spawn(stop.clone().run_until_cancelled_owned(async move {
         loop {

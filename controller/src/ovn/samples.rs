@@ -21,6 +21,9 @@ const ACL: &str = "ACL";
 const SAMPLE: &str = "Sample";
 const COLLECTOR: &str = "Sample_Collector";
 const APP: &str = "Sampling_App";
+/// The names of the collector that takes every sample, and of the one that takes a share of the allowed connections.
+const COMPLETE: &str = "weir";
+const PARTIAL: &str = "weir-allowed";
 const ACLS_PER_TRANSACTION: usize = 2000;
 /// How many deleted rules stay known, for the records that still name them.
 const RETIRED: usize = 20_000;
@@ -51,7 +54,7 @@ impl Rules {
 pub(crate) fn options(settings: &Settings, enabled: bool) -> Result<Options, String> {
     let mut options = super::northbound_options(settings)?
         .table(SAMPLE, ["collectors", "metadata"])
-        .table(COLLECTOR, ["id", "set_id"])
+        .table(COLLECTOR, ["id", "set_id", "name", "probability"])
         .table(APP, ["type", "id", "external_ids"]);
     if enabled {
         let columns = ["name", "action", "direction", "tier", "priority", "sample_new", "external_ids"];
@@ -61,11 +64,15 @@ pub(crate) fn options(settings: &Settings, enabled: bool) -> Result<Options, Str
 }
 
 /// Keeps the samples. With `None`, removes them and returns.
-pub(crate) async fn run(options: Options, rules: Option<Rules>, authority: LeaderGuard) {
-    reconcile::run(options, Sampler(rules), move || authority.epoch()).await;
+pub(crate) async fn run(options: Options, rules: Option<Rules>, percent: Option<u8>, authority: LeaderGuard) {
+    reconcile::run(options, Sampler { rules, percent }, move || authority.epoch()).await;
 }
 
-struct Sampler(Option<Rules>);
+struct Sampler {
+    rules: Option<Rules>,
+    /// The share of the allowed connections, unless all are sampled.
+    percent: Option<u8>,
+}
 
 impl Reconciler for Sampler {
     const TASK: &'static str = "write the samples of ACLs, which need OVN 24.09";
@@ -73,43 +80,52 @@ impl Reconciler for Sampler {
     const DEBOUNCE: Duration = Duration::from_millis(100);
 
     fn plan(&mut self, replica: &Replica) -> Option<Vec<Operation>> {
-        match &self.0 {
-            Some(rules) => Some(plan(replica, rules)),
+        match &self.rules {
+            Some(rules) => Some(plan(replica, rules, self.percent)),
             None => Some(removal(replica)).filter(|operations| !operations.is_empty()),
         }
     }
 }
 
-fn collector(replica: &Replica) -> Option<Uuid> {
-    Some(replica.rows(COLLECTOR).find(|row| row.i64("set_id") == Some(COLLECTOR_SET))?.uuid)
+fn collectors(replica: &Replica) -> impl Iterator<Item = &Row> {
+    replica.rows(COLLECTOR).filter(|row| row.i64("set_id") == Some(COLLECTOR_SET))
 }
 
-/// The samples of Weir's collector, with their observation points.
-fn own_samples(replica: &Replica, collector: Uuid) -> HashMap<Uuid, u32> {
-    let own = replica.rows(SAMPLE).filter(|row| row.get("collectors") == Some(&Value::uuids([collector])));
-    own.filter_map(|row| Some((row.uuid, row.i64("metadata")?.try_into().ok()?))).collect()
+fn collector<'a>(replica: &'a Replica, name: &str) -> Option<&'a Row> {
+    collectors(replica).find(|row| row.str("name") == Some(name))
+}
+
+/// The samples of Weir's collectors, each with its observation point and its collector.
+fn own_samples(replica: &Replica) -> HashMap<Uuid, (u32, Uuid)> {
+    let read = |row: &Row| {
+        let collector = collectors(replica).find(|it| row.get("collectors") == Some(&Value::uuids([it.uuid])))?;
+        Some((row.uuid, (row.i64("metadata")?.try_into().ok()?, collector.uuid)))
+    };
+    replica.rows(SAMPLE).filter_map(read).collect()
 }
 
 fn removal(replica: &Replica) -> Vec<Operation> {
-    let Some(collector) = collector(replica) else { return Vec::new() };
+    if collectors(replica).next().is_none() {
+        return Vec::new();
+    }
     let detach = |sample| {
         Operation::update(ACL)
             .by("sample_new", Value::uuids([sample]))
             .column("sample_new", Value::uuids([]))
             .build()
     };
-    let samples = own_samples(replica, collector);
+    let samples = own_samples(replica);
     if !samples.is_empty() {
         return samples.into_keys().take(ACLS_PER_TRANSACTION).map(detach).collect();
     }
     let apps =
         replica.rows(APP).filter(|row| row.map_get("external_ids", "vendor") == Some(crds::keys::VENDOR));
     let apps = apps.map(|row| Operation::delete(APP).by_uuid(row.uuid).build());
-    apps.chain([Operation::delete(COLLECTOR).by_uuid(collector).build()]).collect()
+    apps.chain(collectors(replica).map(|row| Operation::delete(COLLECTOR).by_uuid(row.uuid).build())).collect()
 }
 
-/// The collector and the application, if they are missing.
-fn setup(replica: &Replica) -> Vec<Operation> {
+/// Writes the application and one of the collectors, if they are missing or differ.
+fn setup(replica: &Replica, percent: Option<u8>) -> Vec<Operation> {
     let unused =
         |table| (1..255).find(|id| replica.rows(table).all(|row| row.i64("id") != Some(*id))).unwrap_or(255);
     let insert = |table| {
@@ -118,20 +134,31 @@ fn setup(replica: &Replica) -> Vec<Operation> {
     };
     let app = replica.rows(APP).all(|row| row.str("type") != Some("acl-new"));
     let app = app.then(|| insert(APP).column("type", "acl-new").build());
-    let collector = collector(replica).is_none().then(|| {
-        let row = insert(COLLECTOR).column("name", "weir").column("set_id", Value::integer(COLLECTOR_SET));
-        row.column("probability", Value::integer(u16::MAX.into())).build()
+    let mut wanted = [(COMPLETE, 100)].into_iter().chain(percent.map(|percent| (PARTIAL, percent)));
+    let collector = wanted.find_map(|(name, percent)| {
+        let probability = Value::integer(i64::from(u16::MAX) * i64::from(percent) / 100);
+        match collector(replica, name) {
+            Some(row) if row.get("probability") == Some(&probability) => None,
+            Some(row) => Some(Operation::update(COLLECTOR).by_uuid(row.uuid).column("probability", probability).build()),
+            None => {
+                let row = insert(COLLECTOR).column("name", name).column("set_id", Value::integer(COLLECTOR_SET));
+                Some(row.column("probability", probability).build())
+            }
+        }
     });
     app.into_iter().chain(collector).collect()
 }
 
 /// Gives all ACLs of one rule the same sample. Its observation point stays for as long as the rule does.
-fn plan(replica: &Replica, rules: &Rules) -> Vec<Operation> {
-    let mut operations = setup(replica);
-    let Some(collector) = collector(replica).filter(|_| operations.is_empty()) else { return operations };
+fn plan(replica: &Replica, rules: &Rules, percent: Option<u8>) -> Vec<Operation> {
+    let mut operations = setup(replica, percent);
+    let Some(complete) = collector(replica, COMPLETE).filter(|_| operations.is_empty()) else { return operations };
+    let partial = collector(replica, PARTIAL).map(|row| row.uuid);
     let groups: HashMap<_, _> =
         replica.rows("Port_Group").filter_map(|row| Some((row.str("name")?, row))).collect();
-    let samples = own_samples(replica, collector);
+    let samples = own_samples(replica);
+    let obsolete = partial.filter(|uuid| percent.is_none() && samples.values().all(|(_, used)| used != uuid));
+    operations.extend(obsolete.map(|uuid| Operation::delete(COLLECTOR).by_uuid(uuid).build()));
     let mut wanted = BTreeMap::<_, Vec<_>>::new();
     for acl in replica.rows(ACL) {
         let sample = acl.get("sample_new").and_then(|value| value.set_uuids().next());
@@ -144,15 +171,16 @@ fn plan(replica: &Replica, rules: &Rules) -> Vec<Operation> {
     for (described, acls) in wanted {
         let room = ACLS_PER_TRANSACTION.saturating_sub(operations.len());
         let sample = described.and_then(|(rule, bits)| {
+            let collector = partial.filter(|_| percent.is_some() && bits & DENIED_BIT == 0).unwrap_or(complete.uuid);
             let fits = |sample: &Uuid| {
-                let point = samples[sample];
+                let (point, used) = samples[sample];
                 // After an edit in place, old records must not get the new rule's name.
-                point & 3 == bits
+                point & 3 == bits && used == collector
                     && !current.contains_key(&point)
                     && rules.get(point).is_none_or(|known| known == rule)
             };
             if let Some(sample) = acls.iter().filter_map(|(_, sample)| *sample).find(fits) {
-                current.insert(samples[&sample], rule);
+                current.insert(samples[&sample].0, rule);
                 return Some(sample);
             }
             let random = RandomState::new();

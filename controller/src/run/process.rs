@@ -230,7 +230,7 @@ pub async fn run_with_options(
             .await?;
             let _ = webhook_probe.set(probe);
         }
-        crate::flows::start(core_config.flows, &settings, &api, (authority.clone(), ask), &stop)?;
+        crate::flows::start(&core_config, &settings, &api, (authority.clone(), ask), &stop)?;
     }
     let probe_guard = authority.clone();
     let (leadership_out, leadership) = mpsc::channel(4);

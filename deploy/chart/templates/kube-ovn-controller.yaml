@@ -250,6 +250,7 @@ spec:
             {{- end }}{{ end }}
             {{- with .Values.flows }}{{ if .enabled }}
             - {name: WEIR_FLOWS, value: "true"}
+            - {name: WEIR_FLOW_SAMPLE_PERCENT, value: "{{ or .samplePercent 100 }}"}
             {{- end }}{{ end }}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: WEIR_LOG, value: {{ quote .Values.logLevel }}}

@@ -27,6 +27,8 @@ pub struct Config {
     pub provider_pools: bool,
     /// `--enable-flow-records`: connections that no rule decides about are recorded too.
     pub flows: bool,
+    /// `--flow-sample-percent`: the share of allowed connections that are recorded, unless all are.
+    pub sample_percent: Option<u8>,
     /// `--enable-stateless-pods`: traffic between pods that no rule concerns is not tracked.
     pub stateless_pods: bool,
 }
