@@ -183,7 +183,7 @@ fn interface(
         acls::join_vlan(&allocation.subnet, &subnet, &allocation.port, facts);
         if confined.is_some() {
             acls::join_restricted(&allocation.subnet, &subnet, &allocation.port, facts);
-        } else if !grouped {
+        } else if !serving.requests.contains_key(keys::SECURITY_GROUPS) {
             super::subnet::stateless::join(view, object, &subnet, &allocation, facts);
         }
         if nic.provider == keys::DEFAULT_PROVIDER {
