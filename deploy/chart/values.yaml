@@ -94,6 +94,8 @@ networking:
     vlanName: ovn-vlan
   # geneve, vxlan or stt.
   tunnelType: geneve
+  # Experimental: one tunnel port for all peers, which speeds up pod starts among many nodes. Needs OVN 26.03.
+  flowBasedTunnels: false
   # The interface that carries tunnels: a name, or comma-separated regular expressions.
   # Defaults to the one with the node's address.
   tunnelInterface: ""

@@ -56,6 +56,7 @@ set_up() {
         external_ids:ovn-openflow-probe-interval="${OVN_REMOTE_OPENFLOW_INTERVAL:-180}" \
         external_ids:ovn-match-northd-version=true \
         external_ids:ovn-encap-type="${TUNNEL_TYPE:-geneve}" \
+        external_ids:ovn-enable-flow-based-tunnels="${FLOW_BASED_TUNNELS:-false}" \
         external_ids:ovn-bridge=br-int \
         external_ids:ovn-bridge-datapath-type="$datapath"
     set_remote

@@ -14,6 +14,7 @@ impl Flags {
     pub(crate) fn core_config(&self, env: impl Fn(&str) -> Option<String>) -> Result<Config, SettingError> {
         let mut config = Config::default();
         config.encrypted = self.values.enable_ovn_ipsec;
+        config.flow_based_tunnels = self.values.flow_based_tunnels;
         config.secondary = self.values.non_primary_cni_mode;
         config.provider_pools = self.values.enable_lb_svc;
         config.flows = env(crds::flows::ENABLED).is_some_and(|value| value == "true");
@@ -21,7 +22,13 @@ impl Flags {
             config.sample_percent = match text.trim().trim_end_matches('%').parse() {
                 Ok(100) => None,
                 Ok(percent @ 1..100) => Some(percent),
-                _ => return Err(invalid("--flow-sample-percent", format!("`{text}` is out of range"), "give 1 to 100")),
+                _ => {
+                    return Err(invalid(
+                        "--flow-sample-percent",
+                        format!("`{text}` is out of range"),
+                        "give 1 to 100",
+                    ));
+                }
             };
         }
         config.stateless_pods = self.values.enable_stateless_pods;
@@ -32,7 +39,9 @@ impl Flags {
         let shards = self.values.service_shards.trim();
         config.automatic_shards = shards.eq_ignore_ascii_case("auto");
         if !config.automatic_shards {
-            let error = |_| invalid("--service-shards", format!("{shards} is out of range"), "give 0 to 255, or auto");
+            let error = |_| {
+                invalid("--service-shards", format!("{shards} is out of range"), "give 0 to 255, or auto")
+            };
             config.service_shards = shards.parse().map_err(error)?;
         }
         if let Some(text) = env(MTU).filter(|text| !text.is_empty()) {

@@ -120,6 +120,8 @@ flags! {
       "The nodes' OVS datapath: system or netdev. Defaults to env OVS_DATAPATH_TYPE (Weir only)"),
     overlay_mtu: Text = (TOPO, "overlay-mtu", "", Active,
       "The daemons' --mtu, if that is set. Defaults to env OVERLAY_MTU (Weir only)"),
+    flow_based_tunnels: Bool = (TOPO, "flow-based-tunnels", "false", Active,
+      "The nodes use flow-based tunnels; the chart's networking.flowBasedTunnels sets it (Weir only)"),
     non_primary_cni_mode: Bool = (TOPO, "non-primary-cni-mode", "false", Active,
       "Serve only the interfaces that Multus asks for; the chart's networking.secondary sets it"),
     cluster_tcp_loadbalancer: Text = (LB, "cluster-tcp-loadbalancer", "cluster-tcp-loadbalancer", Active,

@@ -8,6 +8,7 @@ pub mod daemons;
 pub(crate) mod database_clients;
 pub(crate) mod external_arp;
 pub mod external_port;
+pub(crate) mod flow_tunnels;
 pub(crate) mod host_firewall;
 pub mod hostloop;
 pub mod init;

@@ -25,9 +25,9 @@ use crate::node::context::NodeContext;
 use crate::node::external_port::{ExternalPort, NetnsDir, OVNEXT, OVNEXT0};
 use crate::node::init::{Initialiser, Inputs};
 use crate::node::ipsec::{guard, remove_keys};
-use crate::node::tunnel_guard;
 use crate::node::underlay::Underlay;
 use crate::node::underlay::managers::Managers;
+use crate::node::{flow_tunnels, tunnel_guard};
 use crate::ovs::OVN0;
 use crate::ovs::{BR_INT, Interface, Ovs, View, plan};
 use crate::pod::plug::{journal, names, without_port};
@@ -74,6 +74,8 @@ pub async fn run(flags: &Flags, host: HostNet) -> anyhow::Result<Vec<String>> {
         Err(error) => left.push(format!("the rules for exported Services: {error}")),
     }
     match tunnel_guard::remove().await {
+    let of_flow_tunnels = flow_tunnels::remove().await;
+    match tunnel_guard::remove().await.and_then(|removed| Ok(removed | of_flow_tunnels?)) {
         Ok(removed) => {
             done.extend(removed.then(|| "removed the nftables rules for the tunnel port".to_owned()))
         }

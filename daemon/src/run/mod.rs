@@ -267,8 +267,15 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
     let underlay = Underlay::new(parts.clone(), flags.clone(), Managers::default()).guarding(&api_path);
     tasks.keep("provider network loop", underlay.run(changes.subscribe(), cancel.clone()));
     tasks.keep("external ARP loop", crate::node::external_arp::run(parts.ovs.clone(), ovs_sockets.clone()));
-    tasks.keep("shared meter loop", crate::node::shared_meters::run(parts.cluster.clone(), ovs_sockets.clone()));
-    tasks.keep("upstream gateway loop", crate::node::upstream_gateways::run(parts.clone(), ovs_sockets.clone()));
+    tasks.keep(
+        "shared meter loop",
+        crate::node::shared_meters::run(parts.cluster.clone(), ovs_sockets.clone()),
+    );
+    tasks.keep(
+        "upstream gateway loop",
+        crate::node::upstream_gateways::run(parts.clone(), ovs_sockets.clone()),
+    );
+    tasks.keep("tunnel port loop", crate::node::flow_tunnels::run(parts.clone()));
     let underlay_lb = UnderlayLb::new(parts.clone(), ovs_sockets.clone());
     tasks.keep("underlay Service flow loop", underlay_lb.run(changes.subscribe(), cancel.clone()));
     let layer2 = Layer2 {

@@ -44,6 +44,13 @@
     {{- fail "ipsec.enabled needs networking.tunnelType geneve or vxlan" }}
   {{- end }}
 {{- end }}
+{{- if $net.flowBasedTunnels }}
+  {{- if include "weir.ipsec" . }}
+    {{- fail "networking.flowBasedTunnels cannot be combined with ipsec.enabled: the tunnels would not be encrypted" }}
+  {{- else if or (ne $net.datapath "system") (eq $net.tunnelType "stt") }}
+    {{- fail "networking.flowBasedTunnels needs networking.datapath=system, and the tunnelType geneve or vxlan" }}
+  {{- end }}
+{{- end }}
 {{- $pods := include "weir.family" (include "weir.podCIDR" .) }}
 {{- $join := include "weir.family" (include "weir.joinCIDR" .) }}
 {{- if and (ne $net.family "ipv4") (ne $net.family $pods) }}

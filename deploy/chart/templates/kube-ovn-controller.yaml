@@ -195,6 +195,9 @@ spec:
             {{- end }}
             - {{ print "--node-switch-cidr=" (include "weir.joinCIDR" .) | quote }}
             {{- include "weir.networkArgs" . | nindent 12 }}
+            {{- if .Values.networking.flowBasedTunnels }}
+            - "--flow-based-tunnels=true"
+            {{- end }}
             {{- if eq .Values.networking.mode "underlay" }}
             - {{ print "--default-vlan-name=" .Values.networking.underlay.vlanName | quote }}
             - "--default-vlan-id={{ .Values.networking.underlay.vlanID }}"

@@ -46,6 +46,9 @@ spec:
             - {name: ENABLE_SSL, value: {{ quote .Values.tls.enabled }}}
             - {name: OVS_DATAPATH_TYPE, value: {{ .Values.networking.datapath }}}
             - {name: TUNNEL_TYPE, value: {{ .Values.networking.tunnelType }}}
+            {{- if .Values.networking.flowBasedTunnels }}
+            - {name: FLOW_BASED_TUNNELS, value: "true"}
+            {{- end }}
             {{- include "weir.nodeCertificatesEnv" . | nindent 12 }}
             {{- range .Values.ovs.extraEnv }}
             - {{ toJson . }}

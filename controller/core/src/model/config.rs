@@ -15,6 +15,8 @@ pub struct Config {
     pub userspace: Option<bool>,
     /// `--enable-ovn-ipsec`.
     pub encrypted: bool,
+    /// `--flow-based-tunnels`: the nodes have one tunnel port for all peers, and so no BFD between them.
+    pub flow_based_tunnels: bool,
     /// `--non-primary-cni-mode`: another plugin gives pods their default interface.
     pub secondary: bool,
     /// `--overlay-mtu`: the MTU of overlay pods, unless the nodes derive it.

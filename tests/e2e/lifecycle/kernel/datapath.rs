@@ -1,17 +1,19 @@
 //! What the userspace datapath cannot show.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 
 use anyhow::{Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
 use e2e::lifecycle::with_lab;
 use e2e::network::{Made, outside_address, view, views};
 use e2e::servers::{PORT, blocked, eventually, policy, reachable, service, start};
+use e2e::sockets::Host;
 use e2e::workload::Namespace;
 use lab::checks::probe::{self, PodView, Source};
 use lab::checks::{show, table};
 use lab::install::{self, Options};
 use lab::kube_proxy::{self, Mode};
+use lab::plan::Net;
 use lab::progress::{say, step};
 use lab::vlan::Vlan;
 use lab::{api, kernel, node};
@@ -283,5 +285,40 @@ fn the_charts_defaults_work() -> Result<()> {
         step("the kube-proxy replacement", || stage.replacement())?;
         ensure_no_restarts(cluster, &restarts)?;
         step("a reboot", || stage.reboot())
+    })
+}
+
+#[test]
+fn flow_based_tunnels_carry_pods_and_admit_only_nodes() -> Result<()> {
+    with_lab(LAB, create, |cluster| {
+        let namespace = Namespace::create(cluster, "tunnels")?;
+        let [client, server] = start(&namespace, [("client", "n1", json!({})), ("server", "n2", json!({}))])?;
+        let set = vec!["networking.flowBasedTunnels=true".into()];
+        install::install(&cluster.lab, &Options { set, ..Options::default() })?;
+        for node in cluster.nodes()? {
+            eventually("one tunnel port", || {
+                let ports = cluster.in_switch(&node, &["ovs-vsctl", "show"])?;
+                ensure!(ports.contains("remote_ip=flow"), "{ports}");
+                Ok(())
+            })?;
+        }
+        reachable(cluster, &client.source(), &server.addresses, PORT)?;
+
+        // This counter comes after Weir's rules.
+        let target = cluster.lab.node("n2")?;
+        let counter =
+            "table inet test { chain input { type filter hook input priority 99; udp length 13 counter; }; }";
+        cluster.sh(&target, &format!("nft '{counter}'"))?;
+        let address = cluster.lab.plan.primary(Net::Management, target.host());
+        let send = format!("printf hello | socat -u - UDP-SENDTO:{address}:6081");
+        Host::lab(cluster, "out")?
+            .run(|| Ok(UdpSocket::bind("0.0.0.0:0")?.send_to(b"hello", (address, 6081))?))?;
+        in_pod(cluster, &client, &send)?;
+        in_pod(cluster, &server, &send)?;
+        let count = || cluster.sh(&target, "nft list table inet test");
+        ensure!(count()?.contains("packets 0 "), "a packet of a pod or another host reached the tunnel port");
+        cluster.sh(&cluster.lab.node("n1")?, &send)?;
+        ensure!(count()?.contains("packets 1 "), "a node's packet was not counted");
+        Ok(())
     })
 }

@@ -244,6 +244,14 @@ fn gateways(view: &dyn View, router: &Arc<str>) -> Result<Vec<Arc<str>>, String>
     if *router != view.config().cluster_router {
         hosts.sort_by_cached_key(|chassis| Sha256::digest(format!("{router}{chassis}").as_bytes()).to_vec());
     }
+    // Without BFD between them, each of several gateways would consider itself the active one.
+    if view.config().flow_based_tunnels {
+        let ready =
+            chosen.iter().filter_map(|node| view.node(node).filter(|node| node.ready)?.chassis.clone());
+        let ready = BTreeSet::from_iter(ready);
+        hosts.sort_by_key(|chassis| !ready.contains(chassis));
+        hosts.truncate(1);
+    }
     Ok(hosts)
 }
 
