@@ -47,7 +47,7 @@ export CARGO_TERM_COLOR ?= never
 export RUST_LIB_BACKTRACE ?= 0
 
 .PHONY: $(LIFECYCLE) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-datapath test-ipvs test-ipsec test-evpn build check-unit doctests site
-.PHONY: bench-programs release image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
+.PHONY: bench-programs release image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-rows bench-data-plane bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 20
@@ -175,10 +175,11 @@ conformance: $(LAB) tools ## Outside suites (SUITE=network, netpol, services, ne
 	@for suite in $(SUITE); do \
 	  echo "== end-to-end tests, $$suite"; scripts/e2e.sh $(LAB) $(E2E_LAB)-$$suite $$suite || exit 1; done
 
-bench: bench-controller bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb ## All benchmarks; rewrites the tables and plots of docs/reference/performance.md
+bench: bench-controller bench-rows bench-data-plane bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb ## All benchmarks; rewrites the tables and plots of docs/reference/performance.md
 
 bench-programs: $(LAB) tools
-	@$(CARGO) build -q --release -p controller -p controller-bench --bins --bench scale
+	@scripts/bootstrap.sh bench
+	@$(CARGO) build -q --release --workspace --bin kube-ovn-controller --bin controller-bench
 
 bench-controller: bench-programs ## A controller beside a null writer, on a real API server and OVN (BENCH_NAME, BENCH_COMMAND, BENCH_FLAGS)
 	@$(RIG) target/release/controller-bench run $(BENCH_FLAGS) \
@@ -186,11 +187,18 @@ bench-controller: bench-programs ## A controller beside a null writer, on a real
 	@scripts/figures.sh summary target/release/controller-bench summary $(BENCH_RESULTS)
 	@scripts/figures.sh controller target/release/controller-bench report $(BENCH_RESULTS)
 
-bench-tenants: bench-programs ## Up to 5,000 tenants, and then one more, on a real API server and OVN
+bench-rows: bench-programs ## What Weir's rows cost OVN in large clusters, beside those of the controller at the path BASELINE
+	@$(RIG) scripts/figures.sh rows target/release/controller-bench rows $(if $(BASELINE),--baseline=$(BASELINE)) -- $(BENCH_COMMAND)
+
+bench-data-plane: export WEIR_LAB_PROFILE ?= release
+bench-data-plane: $(LAB) tools ## Throughput, requests and connections on kernel nodes, beside plain routing and plain OVS
+	@scripts/figures.sh data-plane $(NEXTEST) --profile lab --test lifecycle --no-capture kernel::data_plane::
+
+bench-tenants: bench-programs ## Up to 1,000 tenants, and then one more, on a real API server and OVN
 	@$(RIG) scripts/figures.sh tenants target/release/controller-bench tenants -- $(BENCH_COMMAND)
 
 bench-last-hop: bench-programs ## From a new policy or endpoint to packets, at 10,000 pods and Services
-	@$(RIG) scripts/figures.sh last-hop target/release/controller-bench last-hop -- $(BENCH_COMMAND) --service-shards=64
+	@$(RIG) scripts/figures.sh last-hop target/release/controller-bench last-hop -- $(BENCH_COMMAND)
 
 bench-nodes: bench-programs ## 1,000 nodes, with and without southbound relays
 	@$(RIG) scripts/figures.sh nodes target/release/controller-bench nodes -- $(BENCH_COMMAND)
@@ -211,11 +219,11 @@ bench-neighbors: $(LAB) tools ## What a tenant at its limits costs another, on a
 	@scripts/figures.sh neighbors $(NEXTEST) --profile lab --test lifecycle --no-capture neighbors::
 
 bench-scale: bootstrap ## The controller's core in memory: 150,000 pods, 10,000 Services and policies; IPAM
-	@$(CARGO) bench -q -p controller --bench ipam
-	@scripts/figures.sh scale $(CARGO) bench -q -p controller --bench scale
+	@$(CARGO) bench -q --workspace --bench ipam
+	@scripts/figures.sh scale $(CARGO) bench -q --workspace --bench scale
 
 bench-growth: bootstrap ## The core's work for one change of each kind, among 500 and 5,000 objects
-	@WEIR_BENCH_ONLY=growth scripts/figures.sh growth $(CARGO) bench -q -p controller --bench scale
+	@WEIR_BENCH_ONLY=growth scripts/figures.sh growth $(CARGO) bench -q --workspace --bench scale
 
 bench-cni: $(LAB) tools shim ## Time CNI ADD and DEL against real OVS and OVN
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_BENCH_PLUGIN="$(CURDIR)/target/dist/kube-ovn" \

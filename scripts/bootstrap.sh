@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs what cargo needs on a fresh Debian 12 machine: a C compiler, git and the linters. That takes root only if
-# one is missing. With the argument `lab`, it also checks for root and Go. The `lab` program installs the rest on demand.
+# one is missing. With the argument `lab` or `bench`, it also checks for root and Go. The `lab` program installs the rest on demand.
 set -euo pipefail
 
 missing=()
@@ -10,6 +10,7 @@ command -v shellcheck >/dev/null || missing+=(shellcheck)
 command -v npm >/dev/null || missing+=(nodejs npm)
 command -v python3 >/dev/null || missing+=(python3-minimal)
 [ -e /etc/ssl/certs/ca-certificates.crt ] || missing+=(ca-certificates)
+[ "${1:-}" != bench ] || dpkg --status libjemalloc2 &>/dev/null || missing+=(libjemalloc2)
 if [ ${#missing[@]} -gt 0 ]; then
   [ "$(id -u)" = 0 ] || { echo "bootstrap: install these packages first: ${missing[*]}" >&2; exit 1; }
   echo "bootstrap: installing ${missing[*]}"

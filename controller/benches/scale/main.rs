@@ -9,10 +9,13 @@ mod pipeline;
 mod traffic;
 mod units;
 
-use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
+use mimalloc::MiMalloc;
+use stats_alloc::StatsAlloc;
+
+static COUNTING: StatsAlloc<MiMalloc> = StatsAlloc::new(MiMalloc);
 
 #[global_allocator]
-static ALLOCATOR: &StatsAlloc<std::alloc::System> = &INSTRUMENTED_SYSTEM;
+static ALLOCATOR: &StatsAlloc<MiMalloc> = &COUNTING;
 
 fn main() {
     // `cargo test --benches` only checks that it builds.

@@ -373,8 +373,7 @@ fn take_over(api: &mut Api, db: &mut Database, size: Size) {
 /// Prints the core's memory per pod, by component. Shared data counts for the component dropped last. The
 /// in-memory database is not counted.
 fn weigh(when: &str, line: Line, pods: usize) -> f64 {
-    let each =
-        |region: &Region<'_, std::alloc::System>| region.change().bytes_deallocated as f64 / pods as f64;
+    let each = |region: &Region<'_, _>| region.change().bytes_deallocated as f64 / pods as f64;
     let all = Region::new(ALLOCATOR);
     let mut parts = String::new();
     let Line { core, inputs, .. } = line;

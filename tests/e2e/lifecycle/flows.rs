@@ -87,8 +87,14 @@ fn records(cluster: &Cluster) -> Result<Vec<String>> {
         anyhow::Ok((rates[2], [0, 1].map(|at| (after[at] - before[at]) * 1e6 / count as f64)))
     };
     let ((rate_off, cpu_off), memory_off) = (measure()?, resident_mib(cluster)?);
-    let _values = Values::set(cluster, &["flows.enabled=true"])?;
+    let _values = Values::set(cluster, &["flows.enabled=true", "flows.samplePercent=1"])?;
     let read = || cluster.kubectl(&["get", "--raw", &format!("{API}/namespaces/load/flows?from=-2")]);
+    eventually("the API", read)?;
+    let (rate_sampled, _) = measure()?;
+    lab::install::install(
+        &cluster.lab,
+        &Options { set: vec!["flows.enabled=true".into()], ..Options::default() },
+    )?;
     eventually("the API", read)?;
     let (rate_on, cpu_on) = measure()?;
     client.run(|| flood(ip))?;
@@ -96,6 +102,7 @@ fn records(cluster: &Cluster) -> Result<Vec<String>> {
     let recorded = batch.items.iter().filter(|flow| flow.node == "n1").count() / 2;
     Ok(vec![
         format!("| Connections a second | {rate_off} | {rate_on} |"),
+        format!("| The same with `samplePercent: 1` | {rate_off} | {rate_sampled} |"),
         format!("| CPU µs per connection on one node: ovs-vswitchd | {:.0} | {:.0} |", cpu_off[0], cpu_on[0]),
         format!("| The same: the daemon | {:.0} | {:.0} |", cpu_off[1], cpu_on[1]),
         format!(

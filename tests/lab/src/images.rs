@@ -167,8 +167,8 @@ pub fn build_programs(programs: &[&str]) -> Result<()> {
             format!("  still building Weir's programs ({:.0} s)", since.as_secs_f64())
         });
         let mut build = cargo(&["build", "--quiet", "--profile", &profile]);
-        // The selection decides the features of dependencies. Tests select the workspace, and releases these crates.
-        if profile == "dev" {
+        // The selection decides the features of dependencies. Tests and benchmarks select the workspace, and releases these crates.
+        if profile != "dist" {
             build.arg("--workspace");
         } else {
             build.args(CRATES.iter().flat_map(|name| ["-p", name]));

@@ -93,6 +93,14 @@ impl Api {
         serde_json::from_value(self.get(path).await?["items"].take()).context("the list has no items")
     }
 
+    /// The bytes that a watch receives during some time, without the existing objects.
+    pub(crate) async fn watched_bytes(&self, path: &str, time: Duration) -> Result<usize> {
+        let list = self.get(path).await?;
+        let version = lab::api::text(&list, "/metadata/resourceVersion");
+        let path = format!("{path}?watch=true&resourceVersion={version}&timeoutSeconds={}", time.as_secs());
+        Ok(self.send("GET", &path, String::new()).await?.collect().await?.to_bytes().len())
+    }
+
     /// Reports the existing objects and then every change. Returns only on an error.
     pub(crate) async fn watch(&self, path: &str, mut handle: impl FnMut(Event)) -> Result<()> {
         let mut version = String::new();

@@ -56,6 +56,18 @@ impl Chassis {
         Ok(Self { controller, switch, database })
     }
 
+    pub(crate) fn vsctl(&self, arguments: &str) -> Result<()> {
+        vsctl(&self.database, arguments)
+    }
+
+    /// The number of OpenFlow flows in `br-int`.
+    pub(crate) fn flows(&self) -> Result<f64> {
+        let folder = self.database.directory();
+        let bridge = format!("unix:{}/br-int.mgmt", folder.display());
+        let reply = self.database.root().run("usr/bin/ovs-ofctl", folder, &["dump-aggregate", &bridge])?;
+        Ok(reply.trim().rsplit('=').next().unwrap_or_default().parse()?)
+    }
+
     /// Gives pods interfaces that carry no traffic, so that ovn-controller installs their flows.
     pub(crate) fn bind(&self, pods: impl Iterator<Item = Pod>) -> Result<()> {
         vsctl(&self.database, &pods.map(|pod| add_port(pod, "dummy")).collect::<String>())

@@ -15,6 +15,7 @@ mod probe;
 mod process;
 pub mod report;
 pub mod rig;
+pub mod rows;
 pub mod sample;
 pub mod scenarios;
 mod simulated;

@@ -8,7 +8,7 @@ use clap::Parser;
 use controller_bench::rig::Program;
 use controller_bench::sample::Run;
 use controller_bench::scenarios::Scenario;
-use controller_bench::{last_hop, nodes, null, plot, report, tenants, webhook};
+use controller_bench::{last_hop, nodes, null, plot, report, rows, tenants, webhook};
 use test_support::procfs;
 
 /// Weir's allocator, for a fair null writer.
@@ -50,7 +50,7 @@ enum Action {
     /// Create tenants, each with a Vpc, a Subnet and a pod, and print a table. Needs root.
     Tenants {
         /// The numbers of tenants to measure at
-        #[arg(long, value_delimiter = ',', default_value = "200,1000,5000")]
+        #[arg(long, value_delimiter = ',', default_value = "200,1000")]
         sizes: Vec<usize>,
         /// The controller's executable and any extra flags
         #[arg(last = true, required = true)]
@@ -58,6 +58,18 @@ enum Action {
     },
     /// Measure 1,000 nodes, with and without southbound relays, and print tables. Needs root.
     Nodes {
+        /// The controller's executable and any extra flags
+        #[arg(last = true, required = true)]
+        command: Vec<String>,
+    },
+    /// Measure what a controller's rows cost OVN, beside those of an earlier release, and print a table. Needs root.
+    Rows {
+        /// The earlier release's executable
+        #[arg(long)]
+        baseline: Option<String>,
+        /// The clusters to measure
+        #[arg(long, value_delimiter = ',', default_value = "cluster,tenants,external,tunnels")]
+        shapes: Vec<rows::Shape>,
         /// The controller's executable and any extra flags
         #[arg(last = true, required = true)]
         command: Vec<String>,
@@ -103,6 +115,7 @@ fn main() -> Result<()> {
         Action::LastHop { size, command } => last_hop::run(&Program { command, null: false }, size),
         Action::Tenants { sizes, command } => tenants::run(&Program { command, null: false }, &sizes),
         Action::Nodes { command } => nodes::run(&Program { command, null: false }),
+        Action::Rows { baseline, shapes, command } => rows::run(command, baseline, &shapes),
         Action::Webhook { command } => webhook::run(command),
         Action::Report { folder } => {
             let runs = read_runs(&folder)?;

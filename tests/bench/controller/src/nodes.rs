@@ -57,7 +57,7 @@ pub fn run(controller: &Program) -> Result<()> {
     .map(drop)
 }
 
-async fn add_nodes(rig: &mut Rig, nodes: Range<usize>) -> Result<()> {
+pub(crate) async fn add_nodes(rig: &mut Rig, nodes: Range<usize>) -> Result<()> {
     add_chassis(&rig.ovn.southbound, nodes.clone())?;
     let sent = rig.post(nodes.clone().map(|node| vec![objects::node(node)])).await?;
     let port = |node| vec![Mark::Binding(crds::names::node_port(&objects::node_name(node)))];

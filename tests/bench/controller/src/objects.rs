@@ -33,6 +33,14 @@ pub(crate) fn node(node: usize) -> Manifest {
     ("/api/v1/nodes".into(), object)
 }
 
+/// A cluster-scoped object of kubeovn.io.
+pub(crate) fn custom(kind: &str, name: &str, spec: &Value) -> Manifest {
+    let plural = crds::KINDS.iter().find(|it| it.kind == kind).map_or(kind, |it| it.plural);
+    let object =
+        json!({ "apiVersion": crds::API_VERSION, "kind": kind, "metadata": { "name": name }, "spec": spec });
+    (format!("/apis/{}/{plural}", crds::API_VERSION), object)
+}
+
 pub(crate) fn namespace_of(app: usize) -> String {
     format!("ns-{:03}", app / APPS_PER_NAMESPACE)
 }

@@ -53,11 +53,7 @@ impl Ovn {
             Northbound::Standalone(Server::northbound()?)
         };
         let southbound = Server::start_at(&root.file("usr/share/ovn/ovn-sb.ovsschema")?, Place::loopback()?)?;
-        let folder = southbound.directory();
-        let mut northd = root.command("usr/bin/ovn-northd", folder)?;
-        northd.arg(format!("--ovnnb-db={}", northbound.address()));
-        northd.arg(format!("--ovnsb-db=unix:{}", southbound.socket().display()));
-        let northd = Running::start(&mut northd, &folder.join("northd.log"))?;
+        let northd = start_northd(&northbound, &southbound, true)?;
 
         add_chassis(&southbound, 0..objects::NODES)?;
 
@@ -76,6 +72,26 @@ impl Ovn {
             });
         }
         Ok(Self { northd, northbound, southbound, relay: relays.join(","), transactions })
+    }
+
+    /// Ends northd, so that it does not slow down a cluster's growth.
+    pub(crate) fn stop_northd(&mut self) {
+        self.northd.kill();
+    }
+
+    /// Starts northd anew, and waits until it has caught up.
+    pub(crate) fn restart_northd(&mut self, jemalloc: bool) -> Result<()> {
+        self.stop_northd();
+        self.northd = start_northd(&self.northbound, &self.southbound, jemalloc)?;
+        self.sync()
+    }
+
+    /// Makes northd start a pass from scratch.
+    pub(crate) fn recompute(&self) -> Result<()> {
+        let folder = self.southbound.directory();
+        let socket = format!("--target={}/ovn-northd.{}.ctl", folder.display(), self.northd.pid());
+        self.southbound.root().run("usr/bin/ovn-appctl", folder, &[&socket, "inc-engine/recompute"])?;
+        Ok(())
     }
 
     pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
@@ -115,6 +131,16 @@ impl Ovn {
         let results = Session::connect(options).0.transact(vec![count.build()]).await?;
         Ok(results.first().and_then(|result| result.count).context("no count of flows")?.try_into()?)
     }
+}
+
+/// The image runs it with jemalloc.
+fn start_northd(northbound: &Northbound, southbound: &Server, jemalloc: bool) -> Result<Running> {
+    let folder = southbound.directory();
+    let mut northd = southbound.root().command("usr/bin/ovn-northd", folder)?;
+    northd.arg(format!("--ovnnb-db={}", northbound.address()));
+    northd.arg(format!("--ovnsb-db=unix:{}", southbound.socket().display()));
+    northd.envs(jemalloc.then_some(("LD_PRELOAD", "libjemalloc.so.2")));
+    Running::start(&mut northd, &folder.join("northd.log"))
 }
 
 /// Registers the chassis of these nodes.

@@ -37,6 +37,11 @@ impl Running {
         lines[lines.len().saturating_sub(20)..].join("\n")
     }
 
+    pub(crate) fn kill(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+
     /// Sends SIGTERM, which lets a controller release its Lease.
     pub(crate) fn stop(self) -> Result<()> {
         lab::process::Process::of(self.pid())?.end(Duration::from_secs(30));
@@ -46,8 +51,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.kill();
     }
 }
 

@@ -5,8 +5,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use cni_bench::Times;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use ovsdb::{Operation, Uuid, Value};
 use serde_json::json;
 use test_support::procfs::thread_cpu_seconds;
@@ -18,8 +16,6 @@ use crate::rig::{self, Program, Rig, Span};
 
 /// How often one more tenant is timed at each size.
 const SINGLE_TENANTS: usize = 5;
-/// Larger sizes measure the controller alone, because each pass of northd would take minutes.
-const MOST_WITH_NORTHD: usize = 2000;
 
 /// Creates tenants up to each number in `sizes`, then single ones, and prints a table.
 pub fn run(controller: &Program, sizes: &[usize]) -> Result<()> {
@@ -31,11 +27,7 @@ pub fn run(controller: &Program, sizes: &[usize]) -> Result<()> {
         );
         let mut next = 0;
         for &size in sizes {
-            let cells = if size <= MOST_WITH_NORTHD {
-                with_northd(rig, next..size).await?
-            } else {
-                without_northd(rig, next..size).await?
-            };
+            let cells = grow(rig, next..size).await?;
             println!("| {} | {cells} |", figure(size as f64));
             next = size + SINGLE_TENANTS;
         }
@@ -50,7 +42,7 @@ fn rate_and_cpu(spans: &[Span], cpu_seconds: f64) -> Result<String> {
     Ok([count / duration(spans)?.as_secs_f64(), cpu_seconds * 1000.0 / count].map(figure).join(" | "))
 }
 
-async fn with_northd(rig: &mut Rig, numbers: Range<usize>) -> Result<String> {
+async fn grow(rig: &mut Rig, numbers: Range<usize>) -> Result<String> {
     let before = cpu(rig)?;
     let spans = create(rig, numbers.clone(), Mark::Binding).await?;
     rig.settle().await?;
@@ -58,14 +50,6 @@ async fn with_northd(rig: &mut Rig, numbers: Range<usize>) -> Result<String> {
     let northd = figure((northd - before[1]) * 1000.0 / spans.len() as f64);
     let single = one_at_a_time(rig, numbers.end..numbers.end + SINGLE_TENANTS).await?;
     Ok(format!("{} | {northd} | {single}", rate_and_cpu(&spans, controller - before[0])?))
-}
-
-async fn without_northd(rig: &mut Rig, numbers: Range<usize>) -> Result<String> {
-    kill(Pid::from_raw(rig.ovn.northd.pid().try_into()?), Signal::SIGSTOP)?;
-    let before = cpu(rig)?[0];
-    let spans = create(rig, numbers, Mark::Routed).await?;
-    rig.wait_idle().await?;
-    Ok(format!("{} | | | |", rate_and_cpu(&spans, cpu(rig)?[0] - before)?))
 }
 
 /// Three cells: the median time of a tenant, that of northd alone, and their ratio.
@@ -96,27 +80,25 @@ fn pod(tenant: usize) -> Pod {
     Pod::new(tenant + 1, 1)
 }
 
-fn manifests(tenant: usize) -> Vec<Manifest> {
+/// Its Vpc, Subnet and pod.
+pub(crate) fn manifests(tenant: usize) -> Vec<Manifest> {
     let (vpc, subnet) = (format!("tenant-{tenant}"), format!("subnet-{tenant}"));
-    let object = |kind: &str, name: &str, spec| {
-        let path = format!("/apis/{}/{}s", crds::API_VERSION, kind.to_lowercase());
-        (
-            path,
-            json!({ "apiVersion": crds::API_VERSION, "kind": kind, "metadata": { "name": name }, "spec": spec }),
-        )
-    };
     let (path, mut pod) = pod(tenant).manifest();
     pod["metadata"]["annotations"] = json!({ crds::keys::LOGICAL_SWITCH: subnet });
     pod["spec"]["nodeName"] = objects::node_name(tenant % objects::NODES).into();
     vec![
-        object("Vpc", &vpc, json!({})),
-        object("Subnet", &subnet, json!({ "vpc": vpc, "cidrBlock": "10.30.0.0/24" })),
+        objects::custom("Vpc", &vpc, &json!({})),
+        objects::custom("Subnet", &subnet, &json!({ "vpc": vpc, "cidrBlock": "10.30.0.0/24" })),
         (path, pod),
     ]
 }
 
 /// Creates tenants, and waits for a mark of each one's pod.
-async fn create(rig: &mut Rig, numbers: Range<usize>, mark: fn(String) -> Mark) -> Result<Vec<Span>> {
+pub(crate) async fn create(
+    rig: &mut Rig,
+    numbers: Range<usize>,
+    mark: fn(String) -> Mark,
+) -> Result<Vec<Span>> {
     let sent = rig.post(numbers.clone().map(manifests)).await?;
     rig.wait(sent, numbers.map(|tenant| vec![mark(pod(tenant).port())]), true).await
 }

@@ -1,5 +1,6 @@
 //! The chart's defaults on nodes with their own kernel.
 
+mod data_plane;
 mod datapath;
 mod evpn;
 mod ipsec;
