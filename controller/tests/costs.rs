@@ -69,6 +69,49 @@ async fn everyday_changes_stay_incremental() {
     }
 }
 
+fn is_26_03(rig: &Rig) -> bool {
+    let schema = rig.database.call("get_schema", &json!(["OVN_Northbound"])).unwrap();
+    schema["tables"]["Logical_Switch_Port"]["columns"]["health_checks"].is_object()
+}
+
+#[rstest::rstest]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_gets_its_nearest_endpoints_incrementally(#[values("Local", "Cluster")] policy: &str) {
+    let rig = Rig::new().await;
+    for (node, ip) in [("n0", "192.0.2.1"), ("n1", "192.0.2.2")] {
+        rig.node(node, ip);
+        rig.api.patch(
+            &format!("{NODES}/{node}"),
+            json!({ "metadata": { "labels": { crds::hints::ZONE_LABEL: node } } }),
+        );
+    }
+    rig.pod("client", "n0");
+    add_service(&rig, "web", "10.96.0.5", "client", "10.16.0.2");
+    rig.api.patch(
+        "/api/v1/namespaces/shop/services/web",
+        json!({ "spec": { "internalTrafficPolicy": policy } }),
+    );
+    let _controller = rig.start(&[]).await;
+    rig.routed("client").await;
+    let ovn = Ovn::start(&rig.database);
+    let chassis = Chassis::start(&ovn, "n0", "192.0.2.1", &["client.shop"]);
+    ovn.wait_up("client.shop");
+    let mut recomputes = Vec::new();
+    for [near, far] in [["10.16.0.8", "10.16.0.9"], ["10.16.0.9", "10.16.0.8"], ["10.16.0.7", "10.16.0.9"]] {
+        let endpoint = |ip, node| json!({ "addresses": [ip], "nodeName": node, "hints": { "forZones": [{ "name": node }] } });
+        rig.api.patch(
+            &format!("{SLICES}/web"),
+            json!({ "endpoints": [endpoint(near, "n0"), endpoint(far, "n1")] }),
+        );
+        let serves = |ip| chassis.flows().iter().any(|flow| flow.contains(&format!("nat(dst={ip}:80)")));
+        eventually("only the near endpoint serves", async || serves(near) && !serves(far)).await;
+        ovn.sync();
+        ovn.sync();
+        recomputes.push(ovn.recomputes());
+    }
+    assert_eq!(recomputes[1] == recomputes[2], is_26_03(&rig), "{recomputes:?}");
+}
+
 /// Each step adds a subnet, and a pod in it on every node.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_nodes_flows_grow_linearly_with_pods_and_subnets() {
@@ -156,9 +199,7 @@ async fn a_vpc_gets_a_load_balancer_with_its_first_service_and_keeps_it() {
         let switch = replica.rows("Logical_Switch").find(|row| row.str("name") == Some("blue-pods"));
         switch.unwrap().get("load_balancer").unwrap().set_uuids().count()
     };
-    let schema = rig.database.call("get_schema", &json!(["OVN_Northbound"])).unwrap();
-    let is_26_03 = schema["tables"]["Logical_Switch_Port"]["columns"]["health_checks"].is_object();
-    let [before, after] = if is_26_03 { [0, 1] } else { [6, 6] };
+    let [before, after] = if is_26_03(&rig) { [0, 1] } else { [6, 6] };
     assert_eq!(attached(), before);
 
     add_service(&rig, "web", "10.96.0.5", "web", "10.50.0.2");

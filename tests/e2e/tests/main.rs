@@ -28,6 +28,7 @@ mod input;
 mod interconnection;
 mod isolation;
 mod kube_proxy;
+mod large_clusters;
 mod limits;
 mod load_balancers;
 mod lockout;
