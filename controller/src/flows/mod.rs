@@ -42,7 +42,12 @@ pub(crate) fn start(
     stop: &CancellationToken,
 ) -> Result<(), String> {
     let rules = config.flows.then(Rules::default);
-    let sampling = samples::run(samples::options(settings, config.flows)?, rules.clone(), config.sample_percent, authority);
+    let sampling = samples::run(
+        samples::options(settings, config.flows)?,
+        rules.clone(),
+        config.sample_percent,
+        authority,
+    );
     tokio::spawn(stop.clone().run_until_cancelled_owned(sampling));
     let Some(rules) = rules else { return Ok(()) };
     let server = Arc::new(Server::new(api.clone(), questions, rules, config.sample_percent));

@@ -81,7 +81,8 @@ impl Reconciler for Index {
         }
         let mut operations = Vec::new();
         self.changed.retain(|name| {
-            let needed = self.related.get(name).map(|related| related.plan(name, &self.shared)).unwrap_or_default();
+            let needed =
+                self.related.get(name).map(|related| related.plan(name, &self.shared)).unwrap_or_default();
             let open = !needed.is_empty();
             operations.extend(needed);
             open
@@ -142,7 +143,8 @@ impl Related {
             Some(row) if row.get("meters") == Some(&meters) => None,
             Some(_) => Some(Operation::update(COPP).by_uuid(uuid).column("meters", meters).build()),
         };
-        let lacking = self.holders.values().filter(|holder| attached(holder).is_none_or(|copp| shared.contains(&copp)));
+        let lacking =
+            self.holders.values().filter(|holder| attached(holder).is_none_or(|copp| shared.contains(&copp)));
         write.into_iter().chain(lacking.map(|holder| attach(holder, uuid))).collect()
     }
 

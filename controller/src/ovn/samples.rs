@@ -98,7 +98,8 @@ fn collector<'a>(replica: &'a Replica, name: &str) -> Option<&'a Row> {
 /// The samples of Weir's collectors, each with its observation point and its collector.
 fn own_samples(replica: &Replica) -> HashMap<Uuid, (u32, Uuid)> {
     let read = |row: &Row| {
-        let collector = collectors(replica).find(|it| row.get("collectors") == Some(&Value::uuids([it.uuid])))?;
+        let collector =
+            collectors(replica).find(|it| row.get("collectors") == Some(&Value::uuids([it.uuid])))?;
         Some((row.uuid, (row.i64("metadata")?.try_into().ok()?, collector.uuid)))
     };
     replica.rows(SAMPLE).filter_map(read).collect()
@@ -121,7 +122,8 @@ fn removal(replica: &Replica) -> Vec<Operation> {
     let apps =
         replica.rows(APP).filter(|row| row.map_get("external_ids", "vendor") == Some(crds::keys::VENDOR));
     let apps = apps.map(|row| Operation::delete(APP).by_uuid(row.uuid).build());
-    apps.chain(collectors(replica).map(|row| Operation::delete(COLLECTOR).by_uuid(row.uuid).build())).collect()
+    apps.chain(collectors(replica).map(|row| Operation::delete(COLLECTOR).by_uuid(row.uuid).build()))
+        .collect()
 }
 
 /// Writes the application and one of the collectors, if they are missing or differ.
@@ -139,9 +141,12 @@ fn setup(replica: &Replica, percent: Option<u8>) -> Vec<Operation> {
         let probability = Value::integer(i64::from(u16::MAX) * i64::from(percent) / 100);
         match collector(replica, name) {
             Some(row) if row.get("probability") == Some(&probability) => None,
-            Some(row) => Some(Operation::update(COLLECTOR).by_uuid(row.uuid).column("probability", probability).build()),
+            Some(row) => Some(
+                Operation::update(COLLECTOR).by_uuid(row.uuid).column("probability", probability).build(),
+            ),
             None => {
-                let row = insert(COLLECTOR).column("name", name).column("set_id", Value::integer(COLLECTOR_SET));
+                let row =
+                    insert(COLLECTOR).column("name", name).column("set_id", Value::integer(COLLECTOR_SET));
                 Some(row.column("probability", probability).build())
             }
         }
@@ -152,7 +157,9 @@ fn setup(replica: &Replica, percent: Option<u8>) -> Vec<Operation> {
 /// Gives all ACLs of one rule the same sample. Its observation point stays for as long as the rule does.
 fn plan(replica: &Replica, rules: &Rules, percent: Option<u8>) -> Vec<Operation> {
     let mut operations = setup(replica, percent);
-    let Some(complete) = collector(replica, COMPLETE).filter(|_| operations.is_empty()) else { return operations };
+    let Some(complete) = collector(replica, COMPLETE).filter(|_| operations.is_empty()) else {
+        return operations;
+    };
     let partial = collector(replica, PARTIAL).map(|row| row.uuid);
     let groups: HashMap<_, _> =
         replica.rows("Port_Group").filter_map(|row| Some((row.str("name")?, row))).collect();
@@ -171,11 +178,13 @@ fn plan(replica: &Replica, rules: &Rules, percent: Option<u8>) -> Vec<Operation>
     for (described, acls) in wanted {
         let room = ACLS_PER_TRANSACTION.saturating_sub(operations.len());
         let sample = described.and_then(|(rule, bits)| {
-            let collector = partial.filter(|_| percent.is_some() && bits & DENIED_BIT == 0).unwrap_or(complete.uuid);
+            let collector =
+                partial.filter(|_| percent.is_some() && bits & DENIED_BIT == 0).unwrap_or(complete.uuid);
             let fits = |sample: &Uuid| {
                 let (point, used) = samples[sample];
                 // After an edit in place, old records must not get the new rule's name.
-                point & 3 == bits && used == collector
+                point & 3 == bits
+                    && used == collector
                     && !current.contains_key(&point)
                     && rules.get(point).is_none_or(|known| known == rule)
             };

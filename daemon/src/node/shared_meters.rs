@@ -38,7 +38,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>, folder: PathBuf) {
 async fn check(folder: &Path, dropped: &mut ByMeter) -> Result<()> {
     let now = of_bands(&ofctl(folder, "meter-stats", "meter=all", None).await?, "meter:", "0: packet_count:");
     let before = std::mem::replace(dropped, now);
-    let dropping = dropped.range(..FIRST_COPY).filter(|(meter, count)| **count > 0 && before.get(meter) != Some(count));
+    let dropping =
+        dropped.range(..FIRST_COPY).filter(|(meter, count)| **count > 0 && before.get(meter) != Some(count));
     let dropping = BTreeSet::from_iter(dropping.map(|(meter, _)| *meter));
     if dropping.is_empty() {
         return Ok(());
@@ -70,7 +71,8 @@ async fn separate(folder: &Path, rates: &ByMeter, existing: &BTreeSet<u32>) -> R
         let copy = unused.next().context("no meter ID is left")?;
         let rate = rates[meter];
         let command = if existing.contains(&copy) { "mod-meter" } else { "add-meter" };
-        let settings = format!("meter={copy},pktps,burst,stats,bands=type=drop,rate={rate},burst_size={rate}");
+        let settings =
+            format!("meter={copy},pktps,burst,stats,bands=type=drop,rate={rate},burst_size={rate}");
         ofctl(folder, command, &settings, None).await?;
         changes.extend(flows.iter().map(|flow| flow.with_meter(copy)));
     }

@@ -72,7 +72,13 @@ fn crowded_networks(context: &NodeContext) -> BTreeMap<String, Vec<Mac>> {
     networks.into_iter().map(|(subnet, macs)| (subnet.into(), parse(macs))).collect()
 }
 
-async fn follow(context: &NodeContext, folder: &Path, name: &str, routers: &[Mac], owners: &mut Owners) -> Result<()> {
+async fn follow(
+    context: &NodeContext,
+    folder: &Path,
+    name: &str,
+    routers: &[Mac],
+    owners: &mut Owners,
+) -> Result<()> {
     let view = context.ovs.view();
     let patch = view.interface(&format!("patch-{BR_INT}-to-{}", names::localnet_port(name)));
     // Without it, no router of this network is on the node.
@@ -80,7 +86,8 @@ async fn follow(context: &NodeContext, folder: &Path, name: &str, routers: &[Mac
     let subnet = context.cluster.subnets.object(&name.into()).context("it does not exist")?;
     let vlan = context.cluster.vlans.object(&subnet.vlan.as_str().into()).context("it has no Vlan")?;
     let bridge = mappings::get(view.root_external_id(BRIDGES).unwrap_or_default(), &vlan.provider);
-    let bridge = context.host.netlink.require_link(bridge.context("the node lacks its provider network")?).await?;
+    let bridge =
+        context.host.netlink.require_link(bridge.context("the node lacks its provider network")?).await?;
     let neighbors = Neighbors::open(&context.host, &context.node, &bridge, vlan.id).await?;
     let gateways = net::parse_dual_ips(&subnet.gateway).unwrap_or_default();
     gateways.iter().try_for_each(|gateway| neighbors.ask(gateway))?;
@@ -90,12 +97,14 @@ async fn follow(context: &NodeContext, folder: &Path, name: &str, routers: &[Mac
     while let Some((address, mac)) = neighbors.answer(end).await? {
         // The known MAC stays for as long as it answers.
         let is_known = owners.get(&address).is_some_and(|(known, _)| *known == mac);
-        if gateways.iter().any(|gateway| gateway == address) && (is_known || !answers.contains_key(&address)) {
+        if gateways.iter().any(|gateway| gateway == address) && (is_known || !answers.contains_key(&address))
+        {
             answers.insert(address, mac);
         }
     }
     for (gateway, mac) in answers {
-        let count = 1 + owners.get(&gateway).filter(|(known, _)| *known == mac).map_or(0, |(_, count)| *count);
+        let count =
+            1 + owners.get(&gateway).filter(|(known, _)| *known == mac).map_or(0, |(_, count)| *count);
         owners.insert(gateway, (mac, count));
         if ANNOUNCED_AT.contains(&count) {
             let frame = match gateway {

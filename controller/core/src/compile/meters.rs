@@ -56,7 +56,12 @@ pub(super) fn shared(view: &dyn View, facts: &mut Facts) {
     let rate = view.stores().isolation().control_plane_rate;
     for set in 0..SHARED_SETS {
         for (class, _) in CLASSES {
-            add(&format!("{SHARED_PREFIX}{set}_{class}"), rate, rate.saturating_add(SHARED_METER_MARK), facts);
+            add(
+                &format!("{SHARED_PREFIX}{set}_{class}"),
+                rate,
+                rate.saturating_add(SHARED_METER_MARK),
+                facts,
+            );
         }
     }
 }

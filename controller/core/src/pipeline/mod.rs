@@ -229,7 +229,8 @@ impl Core {
     /// Allocations depend on which ports are in the database.
     fn note_ports(&mut self, keys: &BTreeSet<RowKey>) {
         for key in keys {
-            if matches!(key.table, Table::AddressSet | Table::PortGroup | Table::LoadBalancer | Table::Meter) {
+            if matches!(key.table, Table::AddressSet | Table::PortGroup | Table::LoadBalancer | Table::Meter)
+            {
                 self.world.stores_mut().set_in_database(key, self.commit.present(key));
             }
             match key.table {

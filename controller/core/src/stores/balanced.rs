@@ -9,9 +9,13 @@ use crate::model::watched::Object;
 /// Load balancer rules are left out, because each has a Service with EndpointSlices.
 fn backends(object: &Object) -> Vec<String> {
     match object {
-        Object::EndpointSlice(slice) => slice.spec.endpoints.iter().map(|endpoint| endpoint.ip.to_string()).collect(),
+        Object::EndpointSlice(slice) => {
+            slice.spec.endpoints.iter().map(|endpoint| endpoint.ip.to_string()).collect()
+        }
         Object::OvnDnatRule(rule) => {
-            let ips = [&rule.spec.v4_ip, &rule.spec.v6_ip].into_iter().filter_map(|ip| ip.trim().parse::<IpAddr>().ok());
+            let ips = [&rule.spec.v4_ip, &rule.spec.v6_ip]
+                .into_iter()
+                .filter_map(|ip| ip.trim().parse::<IpAddr>().ok());
             ips.map(|ip| ip.to_string()).chain([rule.spec.ip_name.clone()]).collect()
         }
         _ => Vec::new(),

@@ -17,7 +17,12 @@ impl Stores {
 impl StoreReader<'_> {
     /// Whether a kind has `N` objects. Half as many suffice once the database has the row that they call for, so that
     /// one object cannot switch the rows back and forth.
-    pub(crate) fn has_many<const N: usize>(self, kind: Kind, table: Table, row: impl FnOnce() -> String) -> bool {
+    pub(crate) fn has_many<const N: usize>(
+        self,
+        kind: Kind,
+        table: Table,
+        row: impl FnOnce() -> String,
+    ) -> bool {
         const { assert!(N.is_power_of_two()) };
         let at_least = |number| {
             self.record(StoreKey::AtLeast(kind, number));

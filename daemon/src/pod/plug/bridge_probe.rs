@@ -14,8 +14,8 @@ use super::add::failed;
 use super::conflict::{PAUSE, PROBES, UNANSWERED, taken};
 use super::error::PlugError;
 use super::target::Target;
-use crate::host::netlink::Mac;
 use crate::host::neighbors::Neighbors;
+use crate::host::netlink::Mac;
 
 pub(super) struct BridgeProbe {
     neighbors: Neighbors,
@@ -48,7 +48,8 @@ impl BridgeProbe {
                 return Err(taken(address.net.addr(), &format!(" {}", plugger.node)));
             }
         }
-        let neighbors = Neighbors::open(&plugger.host, &plugger.node, &bridge, vlan).await.map_err(socket_error)?;
+        let neighbors =
+            Neighbors::open(&plugger.host, &plugger.node, &bridge, vlan).await.map_err(socket_error)?;
         Ok(Some(Self { neighbors, pod_mac: target.interface.mac, addresses }))
     }
 

@@ -12,7 +12,7 @@ mod precedence;
 mod router;
 pub(super) mod sharing;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 

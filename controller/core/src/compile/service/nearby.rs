@@ -42,10 +42,19 @@ fn by_node<'b>(backends: &[Backend<'b>]) -> BTreeMap<Arc<str>, Vec<Backend<'b>>>
 
 impl<'a> Service<'a> {
     /// Adds the variables of a port, and returns its VIPs with their backends.
-    pub(super) fn nearby(&mut self, vpc: &str, ip: IpAddr, served: Served<'_>, reach: Reach, backends: &[Backend<'_>]) -> Vec<(String, String)> {
+    pub(super) fn nearby(
+        &mut self,
+        vpc: &str,
+        ip: IpAddr,
+        served: Served<'_>,
+        reach: Reach,
+        backends: &[Backend<'_>],
+    ) -> Vec<(String, String)> {
         // A preference for the node falls back to all backends, and every node would download that list once for each node.
         let prefers_node = match reach {
-            Reach::Hinted => backends.iter().any(|it| it.endpoint.hints.as_ref().is_some_and(|hints| hints.names_nodes())),
+            Reach::Hinted => {
+                backends.iter().any(|it| it.endpoint.hints.as_ref().is_some_and(|hints| hints.names_nodes()))
+            }
             _ => reach == Reach::PreferLocal,
         };
         if prefers_node || !balancer::is_ovn_26_03(self.view) {
@@ -71,7 +80,13 @@ impl<'a> Service<'a> {
     }
 
     /// The most backends that a node has for a port in the database, if the port is there.
-    pub(super) fn nearby_in_force(&self, vpc: &str, ip: IpAddr, port: &NamedPort, reach: Reach) -> Option<usize> {
+    pub(super) fn nearby_in_force(
+        &self,
+        vpc: &str,
+        ip: IpAddr,
+        port: &NamedPort,
+        reach: Reach,
+    ) -> Option<usize> {
         let [_, backends] = variables(vpc, ip, port);
         let mut keys = BTreeSet::from([backends]);
         for node in self.view.node_names().iter() {
@@ -93,12 +108,7 @@ impl<'a> Service<'a> {
     /// The ready backends that are meant for a node.
     fn hinted<'b>(&self, node: &str, backends: &[Backend<'b>]) -> Vec<Backend<'b>> {
         let mut ready: Vec<_> = backends.iter().filter(|backend| backend.endpoint.ready).copied().collect();
-        hints::retain_closest(
-            &mut ready,
-            |it| it.endpoint.hints.as_deref(),
-            node,
-            self.zone(node),
-        );
+        hints::retain_closest(&mut ready, |it| it.endpoint.hints.as_deref(), node, self.zone(node));
         ready
     }
 

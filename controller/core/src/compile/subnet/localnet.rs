@@ -11,8 +11,8 @@ use super::super::rows;
 use crate::compile::view::View;
 use crate::model::compiled::ObjectRef;
 use crate::model::compiled::{Column, Facts, Keep, Kind, RowKey, Table};
-use crate::model::links::Link;
 use crate::model::io::Config;
+use crate::model::links::Link;
 use crate::model::projected::PodView;
 use crate::model::watched::Node;
 
@@ -95,7 +95,12 @@ pub(super) fn rows(view: &dyn View, name: &Arc<str>, spec: &SubnetSpec, facts: &
 
 /// Adds to the switch's `other_config` whether broadcast ARP requests reach all routers. Where they do not, the gateway
 /// nodes tell the routers about a new MAC of the subnet's gateway.
-pub(super) fn limit_broadcasts(view: &dyn View, name: &Arc<str>, spec: &SubnetSpec, other_config: Option<Column>) -> Option<Column> {
+pub(super) fn limit_broadcasts(
+    view: &dyn View,
+    name: &Arc<str>,
+    spec: &SubnetSpec,
+    other_config: Option<Column>,
+) -> Option<Column> {
     const KEY: &str = "broadcast-arps-to-all-routers";
     const WITH_QUERIER: [&str; 6] = {
         let [snoop, querier, eth, ip4, ip6] = super::querier::KEYS;

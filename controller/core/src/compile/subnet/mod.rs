@@ -58,8 +58,9 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let mut outcome = Outcome::default();
     if subnet.supported && subnet.invalid.is_none() && subnet.is_ovn() {
         outcome.querier = querier::rows(view, name, &subnet, &mut facts);
-        let other_config = localnet::limit_broadcasts(view, name, &subnet.spec, outcome.querier.config.clone());
- topology::switch(config, name, other_config, &mut facts);
+        let other_config =
+            localnet::limit_broadcasts(view, name, &subnet.spec, outcome.querier.config.clone());
+        topology::switch(config, name, other_config, &mut facts);
         if subnet.has_logical_gateway() {
             topology::logical_gateway(config, name, &subnet, &usage, &mut facts);
         }
@@ -77,7 +78,12 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
             outcome.gateway = gateway::rows(view, name, &subnet, &mut facts);
         }
     } else if subnet.external && subnet.invalid.is_none() {
-        topology::switch(config, name, localnet::limit_broadcasts(view, name, &subnet.spec, None), &mut facts);
+        topology::switch(
+            config,
+            name,
+            localnet::limit_broadcasts(view, name, &subnet.spec, None),
+            &mut facts,
+        );
         localnet::rows(view, name, &subnet.spec, &mut facts);
     } else if subnet.is_ovn() {
         topology::keep(config, &subnet.spec.vpc, name, &subnet.spec.vips, &mut facts);

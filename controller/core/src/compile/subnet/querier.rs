@@ -18,7 +18,8 @@ use crate::model::projected::{Allocation, AllocationStatus, SubnetView};
 use crate::model::watched::StringMap;
 
 /// The `other_config` keys that are set while snooping is enabled.
-pub(super) const KEYS: [&str; 5] = ["mcast_snoop", "mcast_querier", "mcast_eth_src", "mcast_ip4_src", "mcast_ip6_src"];
+pub(super) const KEYS: [&str; 5] =
+    ["mcast_snoop", "mcast_querier", "mcast_eth_src", "mcast_ip4_src", "mcast_ip6_src"];
 
 /// What became of it.
 #[derive(Default)]

@@ -15,7 +15,8 @@ use crate::model::strings::digest;
 /// The port group, if the subnet has one. Beside another plugin, endpoints do not show which attachments are backends.
 fn group(view: &dyn View, name: &str, spec: &SubnetSpec) -> Option<RowKey> {
     let config = view.config();
-    let is_plain = spec.vlan.is_empty() && !spec.private && spec.acls.is_empty() && *name != *config.node_switch;
+    let is_plain =
+        spec.vlan.is_empty() && !spec.private && spec.acls.is_empty() && *name != *config.node_switch;
     (config.stateless_pods && !config.secondary && is_plain)
         .then(|| RowKey::new(Table::PortGroup, format!("{STATELESS_GROUP}{}", digest(&name))))
 }
@@ -32,12 +33,23 @@ pub(super) fn rows(view: &dyn View, name: &str, spec: &SubnetSpec, facts: &mut F
 }
 
 /// Adds the port of an unrestricted pod without security groups, unless a policy, a gateway or a Service selects it.
-pub(in crate::compile) fn join(view: &dyn View, pod: &ObjectRef, subnet: &SubnetView, allocation: &Allocation, facts: &mut Facts) {
+pub(in crate::compile) fn join(
+    view: &dyn View,
+    pod: &ObjectRef,
+    subnet: &SubnetView,
+    allocation: &Allocation,
+    facts: &mut Facts,
+) {
     let Some(group) = group(view, &allocation.subnet, &subnet.spec) else { return };
     let stores = view.stores();
-    let is_subject = stores.memberships(&pod.namespace, &pod.name).iter().any(|(target, _)| target.owner.is_some());
+    let is_subject =
+        stores.memberships(&pod.namespace, &pod.name).iter().any(|(target, _)| target.owner.is_some());
     let mut names = allocation.ips().map(|ip| ip.to_string().into()).chain([allocation.port.clone()]);
-    if subnet.is_ovn() && subnet.invalid.is_none() && !is_subject && !names.any(|name| stores.is_balanced(name)) {
+    if subnet.is_ovn()
+        && subnet.invalid.is_none()
+        && !is_subject
+        && !names.any(|name| stores.is_balanced(name))
+    {
         facts.members.push(rows::member(&group.key, &allocation.port));
     }
 }

@@ -9,7 +9,9 @@ use crate::model::compiled::Table;
 
 pub(super) fn claim(table: Table, row: &TaggedRow<'_>, parent: Option<&str>) -> bool {
     let group = |name: &str| {
-        [RESTRICTED_GROUP, REFUSED_GROUP, VLAN_GROUP, STATELESS_GROUP].iter().any(|prefix| name.starts_with(prefix))
+        [RESTRICTED_GROUP, REFUSED_GROUP, VLAN_GROUP, STATELESS_GROUP]
+            .iter()
+            .any(|prefix| name.starts_with(prefix))
     };
     match table {
         Table::PortGroup => row.vendor() && group(row.name()),
