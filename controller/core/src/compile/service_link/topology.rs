@@ -85,7 +85,7 @@ pub(super) fn add(link: &Link<'_>, host: &Host, vips: &BTreeSet<IpAddr>, facts: 
         ("always_learn_from_arp_request", "false"),
     ];
     rows::root(Table::LogicalRouter, &router.key).keys("options", options).ids(&[OWNER]).add(facts);
-    meters::control_plane(link.view, Table::LogicalRouter, &router.key, facts);
+    meters::of_vpc(link.view, link.name(), Table::LogicalRouter, &router.key, facts);
     inner_side(link, vips, facts);
     outer_side(link, host, facts);
     for ip in link.address.ips() {
