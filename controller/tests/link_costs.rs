@@ -41,9 +41,8 @@ fn add_tenant(rig: &Rig, number: usize) {
     add_app(rig, name, &format!("10.97.{}.{}", number / 250, number % 250 + 1), "10.200.0.2");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn flows_grow_linearly_with_linked_tenants() {
-    let most: usize = std::env::var("WEIR_LINK_TENANTS").map_or(40, |text| text.parse().unwrap());
+/// Returns the logical flows, and northd's CPU seconds for a full recompute.
+async fn cost(tenants: usize) -> (usize, f64) {
     let rig = Rig::new().await;
     (0..NODES).for_each(|node| rig.node(&format!("n{node}"), &format!("192.0.2.{}", node + 1)));
     let link = json!({ "sharedServices": ["shop/web"], "exportTo": { "namespaces": ["shop"], "hostNetwork": true } });
@@ -56,32 +55,34 @@ async fn flows_grow_linearly_with_linked_tenants() {
     );
     add_app(&rig, "shop", "10.96.0.1", "10.16.0.2");
     let controller = rig.start(&[]).await;
-    let mut costs = Vec::new();
-    for added in [0..most / 2, most / 2..most] {
-        for batch in Vec::from_iter(added.clone()).chunks(50) {
-            batch.iter().for_each(|number| add_tenant(&rig, *number));
-            rig.settled(&controller).await;
-        }
-        let vips = rig.api.all("/apis/kubeovn.io/v1/vips");
-        assert_eq!(vips.iter().filter(|vip| vip.to_string().contains("/web")).count(), added.end);
-        let carried = vips
-            .iter()
-            .filter(|vip| vip["metadata"]["annotations"][crds::keys::SERVICE_LINK_NODE] == "n0")
-            .count();
-        let ovn = Ovn::start(&rig.database);
-        let (logical, seconds) = ovn.recompute_cost();
-        let chassis = Chassis::start(&ovn, "n0", "192.0.2.1", &["node-n0"]);
-        ovn.wait_up("node-n0");
-        ovn.sync_nodes().unwrap();
-        let on_node = chassis.flows().len();
-        println!(
-            "{} tenants: {logical} logical flows, {seconds:.3} s to recompute, {on_node} flows on a node with {carried} links",
-            added.end
-        );
-        // A node pays in full only for the links that it carries.
-        assert!(on_node < 2000 + 60 * added.end + 1000 * carried, "{on_node} flows on the node");
-        costs.push((logical, seconds));
+    for batch in Vec::from_iter(0..tenants).chunks(50) {
+        batch.iter().for_each(|number| add_tenant(&rig, *number));
+        rig.settled(&controller).await;
     }
+    let vips = rig.api.all("/apis/kubeovn.io/v1/vips");
+    assert_eq!(vips.iter().filter(|vip| vip.to_string().contains("/web")).count(), tenants);
+    let carried = vips
+        .iter()
+        .filter(|vip| vip["metadata"]["annotations"][crds::keys::SERVICE_LINK_NODE] == "n0")
+        .count();
+    let ovn = Ovn::start(&rig.database);
+    let (logical, seconds) = ovn.recompute_cost();
+    let chassis = Chassis::start(&ovn, "n0", "192.0.2.1", &["node-n0"]);
+    ovn.wait_up("node-n0");
+    ovn.sync_nodes().unwrap();
+    let on_node = chassis.flows().len();
+    println!(
+        "{tenants} tenants: {logical} logical flows, {seconds:.3} s to recompute, {on_node} flows on a node with {carried} links"
+    );
+    // A node pays in full only for the links that it carries.
+    assert!(on_node < 2000 + 60 * tenants + 1000 * carried, "{on_node} flows on the node");
+    (logical, seconds)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn flows_grow_linearly_with_linked_tenants() {
+    let most: usize = std::env::var("WEIR_LINK_TENANTS").map_or(40, |text| text.parse().unwrap());
+    let costs = [cost(most / 2).await, cost(most).await];
     assert!(costs[1].0 <= 2 * costs[0].0, "logical flows grow faster than tenants: {costs:?}");
     // Short times are mostly noise. A quadratic cost would give four times as much.
     assert!(costs[1].1 < 0.2 + 3.0 * costs[0].1, "northd's time grows faster than tenants: {costs:?}");

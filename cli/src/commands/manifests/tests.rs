@@ -286,6 +286,8 @@ fn the_admission_policy_comes_last_and_can_be_left_out() {
 #[test]
 fn everything_follows_the_namespace() {
     let text = render(&options(&[]), "net").unwrap();
+    // The CRDs' descriptions name the cluster's DNS, which does not move with Weir.
+    let text = text.replace("kube-system/kube-dns", "").replace("kube-system/coredns", "");
     assert!(text.contains(r#"namespace: "net""#) && !text.contains("kube-system"));
 }
 
