@@ -56,6 +56,16 @@ fn samples_a_node(sample: &Row, before: &Replica) -> bool {
     acls.any(|acl| acl.map_get("external_ids", "parent").is_some_and(|group| group.starts_with("node.")))
 }
 
+/// Whether the ACL for unserved ports of ClusterIPs has a successor that differs only in sparing allowed connections.
+fn rejects_new_connections(new: &Row, old: &Row) -> bool {
+    let Some(before) = old.str("match").filter(|text| text.contains("$weir_cluster_ips_")) else {
+        return false;
+    };
+    let kept = ["direction", "action", "priority", "options", "external_ids"];
+    new.str("match") == Some(&format!("{before} && reg0[10] == 0"))
+        && kept.iter().all(|column| new.get(column) == old.get(column))
+}
+
 /// Starts on a stored state and checks that no address changes. Returns the rows that were deleted
 /// without a successor.
 async fn open(state: &str, flags: &[&str]) -> (Rig, Controller, Vec<Arc<Row>>) {
@@ -114,7 +124,8 @@ async fn open_with(
             None if rows(&after).any(|new| narrows(new, old) || names_ports(new, old))
                 || samples_a_node(old, &before)
                 || is_divided(old, &after)
-                || is_merged(old, &after) => {}
+                || is_merged(old, &after)
+                || rows(&after).any(|new| rejects_new_connections(new, old)) => {}
             None => deleted.push(old.clone()),
         }
     }
