@@ -49,11 +49,15 @@ fn names_ports(new: &Row, old: &Row) -> bool {
         && before.split(" && ").filter(|term| !term.contains('$')).all(|term| after.contains(term))
 }
 
-/// Whether a row is the `Sample` of such an exemption. It goes with its ACL, and the successor gets a new one.
-fn samples_a_node(sample: &Row, before: &Replica) -> bool {
+/// Whether a row is the `Sample` of such an exemption, or of the ACL for ClusterIPs. It goes with its ACL, and the
+/// successor gets a new one.
+fn samples_a_replaced_acl(sample: &Row, before: &Replica) -> bool {
     let mut acls =
         before.rows("ACL").filter(|acl| acl.get("sample_new") == Some(&ovsdb::Value::uuids([sample.uuid])));
-    acls.any(|acl| acl.map_get("external_ids", "parent").is_some_and(|group| group.starts_with("node.")))
+    acls.any(|acl| {
+        acl.map_get("external_ids", "parent").is_some_and(|group| group.starts_with("node."))
+            || acl.str("match").is_some_and(|text| text.contains("$weir_cluster_ips_"))
+    })
 }
 
 /// Whether the ACL for unserved ports of ClusterIPs has a successor that differs only in sparing allowed connections.
@@ -122,7 +126,7 @@ async fn open_with(
             }
             Some(_) => {}
             None if rows(&after).any(|new| narrows(new, old) || names_ports(new, old))
-                || samples_a_node(old, &before)
+                || samples_a_replaced_acl(old, &before)
                 || is_divided(old, &after)
                 || is_merged(old, &after)
                 || rows(&after).any(|new| rejects_new_connections(new, old)) => {}
