@@ -2,6 +2,7 @@
 
 mod edits;
 mod failover;
+mod plain_vpcs;
 mod software;
 
 use std::net::{IpAddr, SocketAddr};
