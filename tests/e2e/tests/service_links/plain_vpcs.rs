@@ -29,7 +29,8 @@ fn add_network(made: &mut Made<'_>, tenant: &str) -> Result<()> {
         "exportedServices": [format!("{tenant}/echo")],
     });
     made.object("Vpc", "vpcs", tenant, spec)?;
-    let spec = json!({ "vpc": tenant, "cidrBlock": "10.201.0.0/24,fd00:10:201::/112", "namespaces": [tenant] });
+    let spec =
+        json!({ "vpc": tenant, "cidrBlock": "10.201.0.0/24,fd00:10:201::/112", "namespaces": [tenant] });
     made.subnet(&format!("{tenant}-pods"), spec).map(drop)
 }
 
@@ -60,7 +61,8 @@ fn links_outrank_routes_to_a_gateway_and_tell_equal_clients_apart(cluster: &Clus
         }
         ensure!(addresses[0] == addresses[1], "the clients differ: {addresses:?}");
         for ip in shared {
-            let ask_all = || sockets.iter().map(|socket| ask(socket, (ip, ECHO).into())).collect::<Result<Vec<_>>>();
+            let ask_all =
+                || sockets.iter().map(|socket| ask(socket, (ip, ECHO).into())).collect::<Result<Vec<_>>>();
             let answers = eventually("both tenants to get an answer", ask_all)?;
             ensure!(answers[0] != answers[1], "the server sees one client: {answers:?}");
             ensure!(ask_all()? == answers, "one tenant's flow has replaced the other's");

@@ -143,6 +143,10 @@ impl Index {
                 }
             }
         }
+        // Gives memory back after a burst. The margin keeps a steady cluster from rehashing.
+        self.known.shrink_to(4 * self.known.len());
+        self.parents.shrink_to(4 * self.parents.len());
+        self.holders.shrink_to(4 * self.holders.len());
         effects
     }
 
