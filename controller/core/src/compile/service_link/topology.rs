@@ -88,17 +88,19 @@ pub(super) fn add(link: &Link<'_>, host: &Host, vips: &BTreeSet<IpAddr>, facts: 
     meters::of_vpc(link.view, link.name(), Table::LogicalRouter, &router.key, facts);
     inner_side(link, vips, facts);
     outer_side(link, host, facts);
+    let inner = link.switch().key;
     for ip in link.address.ips() {
-        masquerade(&router, SUBNET, ip, ports::OF_CLIENTS, facts);
-        masquerade(&router, &link.switch().key, inner_network(ip).addr(), "", facts);
+        masquerade(&router, [&inner, SUBNET], ip, ports::OF_CLIENTS, facts);
+        masquerade(&router, [SUBNET, &inner], inner_network(ip).addr(), "", facts);
     }
 }
 
-/// Gives the connections that leave for a switch the router's address there. `lb_force_snat_ip` covers their ICMP errors,
-/// but on the userspace datapath it misses the packets between a connection's first one and its first reply.
-fn masquerade(router: &RowKey, switch: &str, address: IpAddr, ports: &str, facts: &mut Facts) {
-    let matching =
-        format!("outport == {:?} && (tcp || udp || sctp)", names::router_port(&router.key, switch));
+/// Gives the connections from the first switch to the second the router's address there. `lb_force_snat_ip` covers their
+/// ICMP errors, but on the userspace datapath it misses the packets between a connection's first one and its first reply.
+fn masquerade(router: &RowKey, switches: [&str; 2], address: IpAddr, ports: &str, facts: &mut Facts) {
+    let [from, to] = switches.map(|switch| names::router_port(&router.key, switch));
+    // The router's own reset, for a Service without endpoints, has no inport and must keep its source.
+    let matching = format!("inport == {from:?} && outport == {to:?} && (tcp || udp || sctp)");
     nat::nat_row(&router.key, "snat", address, &IpNet::new_assert(address, 0).trunc().to_string())
         .whole("match", Value::string(matching))
         .whole("external_port_range", Value::string(ports))
