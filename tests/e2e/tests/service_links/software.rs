@@ -12,12 +12,12 @@ use e2e::cluster::Cluster;
 use e2e::manifest::Manifest;
 use e2e::servers::eventually;
 use e2e::sockets::Host;
-use e2e::{apply, cluster_test, debian};
+use e2e::{apply, cluster_test};
 use lab::checks::probe;
 use lab::checks::service_links::{TENANTS, start_tenants};
 use lab::pki::{self, Authority, Subject};
 use lab::run::{capture, capture_with_input, command};
-use lab::{api, control, ingress};
+use lab::{api, control, software};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
@@ -195,7 +195,7 @@ fn traefik(cluster: &Cluster, platform: &Host) -> Result<()> {
             });
             create(cluster, (GATEWAY_API, "HTTPRoute"), tenant, "web", route)?;
         }
-        let mut traefik = Command::new(ingress::traefik(&cluster.lab.cache)?);
+        let mut traefik = Command::new(software::traefik(&cluster.lab.cache)?);
         traefik.env_clear().env("KUBECONFIG", cluster.lab.kubeconfig());
         traefik.args(["--entryPoints.web.address=:8000", "--global.checkNewVersion=false"]);
         traefik.args(
@@ -220,15 +220,14 @@ fn traefik(cluster: &Cluster, platform: &Host) -> Result<()> {
 fn prometheus(cluster: &Cluster, platform: &Host, folder: &Path) -> Result<()> {
     let job = json!({
         "job_name": "tenants", "scrape_interval": "2s", "metrics_path": "/metrics.txt",
-        "kubernetes_sd_configs": [{ "role": "endpointslice", "kubeconfig_file": cluster.lab.kubeconfig() }],
+        "kubernetes_sd_configs": [{ "role": "endpoints", "kubeconfig_file": cluster.lab.kubeconfig() }],
         "relabel_configs": [
             { "source_labels": ["__meta_kubernetes_service_label_ovn_kubernetes_io_export_of"], "regex": "web", "action": "keep" },
             { "source_labels": ["__meta_kubernetes_namespace", "__meta_kubernetes_pod_name"], "separator": "/", "target_label": "pod" },
         ],
     });
     fs::write(folder.join("prometheus.yml"), json!({ "scrape_configs": [job] }).to_string())?;
-    let mut prometheus =
-        Command::new(debian::unpack("prometheus", &[], "usr/bin/promtool")?.join("usr/bin/prometheus"));
+    let mut prometheus = Command::new(software::prometheus(&cluster.lab.cache)?);
     prometheus.args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"]).current_dir(folder);
     let program = Program::start(platform, &mut prometheus)?;
     let scraped = eventually("Prometheus to scrape all four pods", || {
@@ -258,7 +257,7 @@ fn watches_webhooks_traefik_and_prometheus_work_for_both_tenants(cluster: &Clust
             cluster.kubectl(&["-n", tenant, "scale", "deployment/web", "--replicas=2"])?;
         }
         let platform = host(cluster, "platform", "client")?;
-        let definitions = ingress::gateway_definitions(&lab.cache)?;
+        let definitions = software::gateway_definitions(&lab.cache)?;
         api::apply(lab, &definitions)?;
         let routed = traefik(cluster, &platform);
         capture_with_input(api::kubectl_command(lab).args(["delete", "-f", "-"]), definitions.as_bytes())?;
