@@ -11,6 +11,7 @@ use e2e::network::{two_pods, views};
 use e2e::servers::eventually;
 use e2e::settings::Values;
 use e2e::sockets::Host;
+use e2e::zone::Zone;
 use e2e::{apply, cluster_test};
 use lab::checks::example::ready_pod;
 use lab::checks::probe;
@@ -97,31 +98,17 @@ impl<'a> Stage<'a> {
         let expect_code = |code: u8| {
             eventually(&format!("the response code {code} for an outside name"), || {
                 let mut answer = [0; 512];
-                socket.send(b"id\x01\0\0\x01\0\0\0\0\0\0\x07outside\x04test\0\0\x01\0\x01")?;
+                socket.send(b"id\x01\0\0\x01\0\0\0\0\0\0\x03www\x07example\x03com\0\0\x01\0\x01")?;
                 socket.recv(&mut answer)?;
                 ensure!(answer[3] & 15 == code, "got {}", answer[3] & 15);
                 Ok(())
             })
         };
-        let configure = |corefile: &str| {
-            cluster.kubectl(&[
-                "-n",
-                SYSTEM,
-                "patch",
-                "cm/coredns",
-                "-p",
-                &json!({ "data": { "Corefile": corefile } }).to_string(),
-            ])?;
-            cluster.kubectl(&["-n", SYSTEM, "delete", "pod", "-l", "k8s-app=kube-dns"])
-        };
-        let usual =
-            cluster.kubectl(&["-n", SYSTEM, "get", "cm/coredns", "-o", "jsonpath={.data.Corefile}"])?;
-        configure(&format!("{usual}\ntest {{\nhosts {{\n192.0.2.9 outside.test\n}}\n}}\n"))?;
-        let checked = expect_code(0)
-            .and_then(|()| self.lookup("outside.test.", "192.0.2.9"))
-            .and_then(|()| edit_link(cluster, json!({ "dns": { "outsideNames": false } })))
-            .and_then(|()| expect_code(3));
-        configure(&usual).and(checked)
+        let _zone = Zone::start(cluster)?;
+        expect_code(0)?;
+        self.lookup("192-0-2-9.example.com.", "192.0.2.9")?;
+        edit_link(cluster, json!({ "dns": { "outsideNames": false } }))?;
+        expect_code(3)
     }
 
     /// A namespace that the class does not name tries the link's address, also through a NodePort of its own.
