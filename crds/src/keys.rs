@@ -88,6 +88,8 @@ keys! {
     SERVICE_LINK_NODE = "service_link_node";
     /// That Vip: a JSON list of [`crate::service_link::ExportedPort`].
     SERVICE_LINK_PORTS = "service_link_ports";
+    /// That Vip: a JSON list of pairs, each an address of the link's DNS and that of a pod which serves it.
+    SERVICE_LINK_DNS = "service_link_dns";
     /// Generated Service: label, the exported Service whose pods it lists.
     EXPORT_OF_LABEL = "export-of";
     /// Pod, namespace: IPPool or list of addresses.

@@ -16,8 +16,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 use self::stale::Changes;
 use crate::host::netlink::Netfilter;
 use crate::kube::rules::RuleWatches;
+use crate::kube::service_links::ServiceLink;
 use crate::kube::services::ProxyWatches;
-use crate::kube::{Cluster, SubnetView};
+use crate::kube::{Cluster, Reflector, SubnetView};
 use crate::ovs::Ovs;
 use crate::ovs::conntrack::userspace;
 
@@ -33,6 +34,7 @@ pub(crate) struct Flows {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) services: Arc<ProxyWatches>,
     pub(crate) rules: Arc<RuleWatches>,
+    pub(crate) links: Arc<Reflector<ServiceLink>>,
     pub(crate) ovs: Ovs,
     /// The folder of ovs-vswitchd's control socket.
     pub(crate) folder: PathBuf,
@@ -45,6 +47,7 @@ impl Flows {
             .subscribe()
             .and(self.services.services.subscribe())
             .and(self.services.slices.subscribe())
+            .and(self.links.subscribe())
             .and(self.cluster.subnets.subscribe());
         self.ovs.connected().await;
         let mut changes = Changes::default();

@@ -41,6 +41,7 @@ pub(super) fn read(flows: &Flows) -> Option<Current> {
     let services = flows.services.services.get();
     let slices = flows.services.slices.get();
     let subnets = flows.cluster.subnets.get();
+    let links = flows.links.get();
     let rules = flows.rules.get().filter(|_| services.settled() && slices.settled() && subnets.synced)?;
     let mut all: Set = rules.iter().flat_map(|rule| rule.translations.iter().cloned()).collect();
     let mut tenants = Tenants { default_vpc: flows.cluster_router.as_str().into(), ..Tenants::default() };
@@ -59,6 +60,12 @@ pub(super) fn read(flows: &Flows) -> Option<Current> {
             complete.extend(vips.filter(|vip| all.insert(Translation::Vip(*vip)) && !flows.secondary));
         }
     }
+    // A service link balances an exported Service at an address of its own.
+    let mut exported_at = BTreeMap::new();
+    for link in links.objects.values() {
+        all.extend(link.dns.iter().map(|(vip, server)| Translation::Backend(*vip, *server)));
+        exported_at.extend(link.ports.iter().map(|port| (port.vip.ip(), port.target.ip())));
+    }
     for ((namespace, _), slice) in slices.objects.iter() {
         let has_udp = udp(&slice.ports).next().is_some();
         let service = has_udp.then(|| services.objects.get(&(namespace.clone(), (*slice.service).into())));
@@ -66,7 +73,9 @@ pub(super) fn read(flows: &Flows) -> Option<Current> {
         let targets: BTreeMap<_, _> = udp(&slice.ports).map(|port| (&port.name, port.number)).collect();
         for ip in service.cluster_ips.iter().chain(&service.ingress_ips) {
             let backends = slice.endpoints.iter().filter(|endpoint| endpoint.ip.is_ipv4() == ip.is_ipv4());
-            all.extend(backends.map(|endpoint| Translation::Backend(*ip, endpoint.ip)));
+            for front in std::iter::once(ip).chain(exported_at.get(ip)) {
+                all.extend(backends.clone().map(|endpoint| Translation::Backend(*front, endpoint.ip)));
+            }
             all.extend(udp(&service.ports).filter_map(|port| {
                 Some(Translation::TargetPort(SocketAddr::new(*ip, port.number), *targets.get(&port.name)?))
             }));

@@ -3,6 +3,7 @@
 //! kube-proxy would send them to the addresses that the pods have in their VPC, so this table translates them first.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -25,8 +26,12 @@ pub(crate) async fn remove() -> Result<bool> {
     nft::delete_table(TABLE).await
 }
 
-pub(crate) async fn run(context: NodeContext, client: kube::Client, cancel: CancellationToken) {
-    let links = Reflector::new("service-links").optional();
+pub(crate) async fn run(
+    context: NodeContext,
+    links: Arc<Reflector<ServiceLink>>,
+    client: kube::Client,
+    cancel: CancellationToken,
+) {
     tokio::select! {
         () = service_links::follow(&links, &client, cancel) => {}
         () = keep(&context, &links) => {}

@@ -35,7 +35,7 @@ use crate::host::firewall::Tools;
 use crate::host::hostnet::HostNet;
 use crate::host::install;
 use crate::host::netlink::Change;
-use crate::kube::{Cluster, EventSink, PodLookup, WatchScope, client, spawn_watches};
+use crate::kube::{Cluster, EventSink, PodLookup, Reflector, WatchScope, client, spawn_watches};
 use crate::node::api_path::ApiPath;
 use crate::node::certificate;
 use crate::node::context::NodeContext;
@@ -142,7 +142,9 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
     tasks.keep("netlink driver", host.netlink.ended());
     tasks.keep("netlink monitor", monitor(host.clone(), changes.clone()));
     tasks.keep("drift listener", drift::listen(host.clone(), changes.clone()));
+    let links = Arc::new(Reflector::new("service-links").optional());
     let services = services::Services {
+        links: links.clone(),
         flags: flags.clone(),
         settings: options.proxy,
         client: kube.clone(),
@@ -288,7 +290,7 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
     tasks.keep("LoadBalancer address loop", layer2.run(changes.subscribe(), cancel.clone()));
     tasks.keep(
         "service link loop",
-        crate::node::service_links::run(parts.clone(), kube.clone(), cancel.clone()),
+        crate::node::service_links::run(parts.clone(), links, kube.clone(), cancel.clone()),
     );
     let records = Records::new(options.enable_flow_records);
     let firewall = HostFirewall {

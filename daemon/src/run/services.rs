@@ -13,8 +13,9 @@ use crate::conntrack::Flows;
 use crate::host::hostnet::HostNet;
 use crate::host::netlink::Change;
 use crate::kube::rules::RuleWatches;
+use crate::kube::service_links::ServiceLink;
 use crate::kube::services::ProxyWatches;
-use crate::kube::{Cluster, Recorder};
+use crate::kube::{Cluster, Recorder, Reflector};
 use crate::node::{bgp, daemons, rerouted};
 use crate::ovs::Ovs;
 use crate::proxy;
@@ -22,6 +23,7 @@ use crate::telemetry::metrics::Metrics;
 
 pub(super) struct Services {
     pub(super) flags: Arc<Flags>,
+    pub(super) links: Arc<Reflector<ServiceLink>>,
     pub(super) settings: ProxyFlags,
     pub(super) client: kube::Client,
     pub(super) cluster: Arc<Cluster>,
@@ -39,7 +41,7 @@ impl Services {
         tasks: &mut Tasks,
         cancel: &CancellationToken,
     ) -> (watch::Receiver<Option<BTreeSet<IpNet>>>, Arc<ProxyWatches>) {
-        let Self { flags, settings, client, cluster, ovs, host, metrics, changes, recorder } = self;
+        let Self { flags, links, settings, client, cluster, ovs, host, metrics, changes, recorder } = self;
         let watches = ProxyWatches::new();
         let watches = Arc::new(if flags.kube_proxy_replacement {
             watches
@@ -53,6 +55,7 @@ impl Services {
             secondary: flags.non_primary_cni_mode,
             cluster: cluster.clone(),
             services: watches.clone(),
+            links,
             rules: rules.clone(),
             ovs: ovs.clone(),
             folder: daemons::ovs_folder(&flags),

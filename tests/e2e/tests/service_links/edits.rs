@@ -2,7 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use crds::service_link::INNER_ADDRESSES;
@@ -194,6 +194,11 @@ fn connections_outlast_edits_and_restarts_and_end_with_their_grant(cluster: &Clu
             let flows = ips.iter().map(|ip| client.stream((*ip, ECHO))).collect::<Result<Vec<_>>>()?;
             flows.iter().try_for_each(|flow| flow.expect(Some(&format!("{namespace}/a"))))?;
             echo(cluster, namespace, "b", "n2")?;
+            // A packet between OVN's flush and the datapath's update pins a flow to its old backend again.
+            let began = Instant::now();
+            while began.elapsed() < Duration::from_secs(2) {
+                flows.iter().for_each(|flow| drop(flow.ask()));
+            }
             flows.iter().try_for_each(|flow| flow.expect(Some(&format!("{namespace}/b"))))?;
         }
         // Both ends are on the link's node, so one datapath does all translations.

@@ -1,6 +1,7 @@
 //! The Vip that holds a link's addresses in the default VPC. It also tells the nodes about the link, since no tenant
 //! can write it.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::keys;
@@ -32,7 +33,7 @@ pub(super) fn allocate(
     if let Some(allocation) = vip.as_ref().and_then(|vip| vip.lease.clone()) {
         return Ok(allocation);
     }
-    keep(vpc, node(view, vpc).map_or("", |node| node), &[], generated, facts)?;
+    keep(vpc, node(view, vpc).map_or("", |node| node), &Served::default(), generated, facts)?;
     match vip.map(|vip| view.lease(&vip.port)) {
         Some(AllocationStatus::Refused(reason, message)) => {
             problem(&reason, format!("Vip {name}: {message}"))
@@ -46,18 +47,30 @@ pub(super) fn node<'a>(view: &'a dyn View, vpc: &Vpc) -> Option<&'a Arc<str>> {
     view.stores().named::<Vip>(&name(vpc))?.meta.annotations.get(keys::SERVICE_LINK_NODE)
 }
 
+/// What the nodes need to know about the link's load balancers.
+#[derive(Default)]
+pub(super) struct Served {
+    pub(super) ports: Vec<ExportedPort>,
+    /// Each address of the DNS server with each of its backends.
+    pub(super) dns: Vec<(IpAddr, IpAddr)>,
+}
+
 /// States the Vip.
 pub(super) fn keep(
     vpc: &Vpc,
     node: &str,
-    ports: &[ExportedPort],
+    served: &Served,
     generated: &mut Generated<'_>,
     facts: &mut Facts,
 ) -> Outcome {
     let body = json!({
         "metadata": {
             "labels": { keys::SERVICE_LINK_LABEL: "true" },
-            "annotations": { keys::SERVICE_LINK_NODE: node, keys::SERVICE_LINK_PORTS: json!(ports).to_string() },
+            "annotations": {
+                keys::SERVICE_LINK_NODE: node,
+                keys::SERVICE_LINK_PORTS: json!(served.ports).to_string(),
+                keys::SERVICE_LINK_DNS: json!(served.dns).to_string(),
+            },
         },
         "spec": { "subnet": SUBNET },
     });

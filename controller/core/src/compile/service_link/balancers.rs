@@ -16,7 +16,7 @@ pub(super) struct LinkBalancer {
     protocol: Protocol,
     /// Each client gets one backend.
     affinity: bool,
-    /// OVN moves the flows of a removed backend. For a Service's own VIP, the daemons do that.
+    /// OVN moves the flows of a removed backend. A busy flow can return to it at once, so the daemons check again.
     flushes: bool,
 }
 

@@ -217,18 +217,20 @@ fn serve(
 ) -> Outcome {
     let accepted = report::vpc(link.view, link.name())?;
     let host = link.check_overlap(&accepted.spec).and_then(|()| placement::choose(link));
+    let mut served = address::Served::default();
     let host = match host {
         Ok(host) => host,
-        Err(problem) => return address::keep(link.vpc, "", &[], generated, facts).and(Err(problem)),
+        Err(problem) => return address::keep(link.vpc, "", &served, generated, facts).and(Err(problem)),
     };
     let mut vips = BTreeSet::new();
-    let dns = dns::serve(link, &mut vips, generated, facts);
+    let dns = dns::serve(link, &mut vips, &mut served.dns, generated, facts);
     state.settings = shared::attach(link, &mut vips, facts);
     state.settings.extend(clients::check(&link.settings.export_to).err());
     let exports = exports::serve(link, exported, generated, facts);
     state.exports = exports.problems;
+    served.ports = exports.ports;
     topology::add(link, &host, &vips, facts);
     filters::add(link, &vips, &exports.backends, facts);
-    address::keep(link.vpc, &host.node, &exports.ports, generated, facts)?;
+    address::keep(link.vpc, &host.node, &served, generated, facts)?;
     dns
 }

@@ -67,10 +67,11 @@ fn image<'a>(view: &'a dyn View, dns: &'a LinkDns) -> Outcome<&'a str> {
     }
 }
 
-/// Runs the server if the link has one, and adds its addresses to `vips`.
+/// Runs the server if the link has one, and adds its addresses to `vips`, and with each backend to `served`.
 pub(super) fn serve(
     link: &Link<'_>,
     vips: &mut BTreeSet<IpAddr>,
+    served: &mut Vec<(IpAddr, IpAddr)>,
     generated: &mut Generated<'_>,
     facts: &mut Facts,
 ) -> Outcome {
@@ -93,12 +94,11 @@ pub(super) fn serve(
         .iter()
         .flat_map(|pod| pods::addresses_in(view, namespace, &pod.meta.name, &view.config().cluster_router))
         .collect();
-    for protocol in [Protocol::Tcp, Protocol::Udp] {
-        for vip in vips.iter() {
-            let backends = servers
-                .iter()
-                .filter(|ip| ip.is_ipv4() == vip.is_ipv4())
-                .map(|ip| SocketAddr::new(*ip, PORT));
+    for vip in vips.iter() {
+        let of_family = servers.iter().filter(|ip| ip.is_ipv4() == vip.is_ipv4());
+        served.extend(of_family.clone().map(|ip| (*vip, *ip)));
+        for protocol in [Protocol::Tcp, Protocol::Udp] {
+            let backends = of_family.clone().map(|ip| SocketAddr::new(*ip, PORT));
             LinkBalancer::own(link, protocol, false).attach(link, facts).serve(
                 view,
                 SocketAddr::new(*vip, PORT),
