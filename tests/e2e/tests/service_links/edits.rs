@@ -104,7 +104,6 @@ impl<'a> Stage<'a> {
                 Ok(())
             })
         };
-        let _zone = Zone::start(cluster)?;
         expect_code(0)?;
         self.lookup("192-0-2-9.example.com.", "192.0.2.9")?;
         edit_link(cluster, json!({ "dns": { "outsideNames": false } }))?;
@@ -170,6 +169,8 @@ fn exchange([near, far]: &[TcpStream; 2]) -> Result<()> {
 
 #[apply(cluster_test)]
 fn policies_and_dns_work_and_strangers_stay_out(cluster: &Cluster) -> Result<()> {
+    // The zone finds the cluster's CoreDNS by its process name, so it outlives the tenants' servers.
+    let _zone = Zone::start(cluster)?;
     with_class(cluster, || {
         let stage = Stage::new(cluster)?;
         stage.policies()?;
