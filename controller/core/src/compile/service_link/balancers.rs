@@ -41,7 +41,13 @@ impl LinkBalancer {
         Self { row: RowKey::new(Table::LoadBalancer, name), protocol, affinity, flushes: false }
     }
 
-    /// Adds a VIP, and the row unless the unit has it.
+    /// The row of the VIPs without backends. It skips SNAT, which would change the source of their resets on the userspace
+    /// datapath.
+    fn rejecting_row(&self) -> RowKey {
+        RowKey::new(Table::LoadBalancer, format!("{}_reject", self.row.key))
+    }
+
+    /// Adds a VIP, and the rows unless the unit has them.
     pub(super) fn serve(
         &self,
         view: &dyn View,
@@ -49,17 +55,21 @@ impl LinkBalancer {
         backends: impl IntoIterator<Item = SocketAddr>,
         facts: &mut Facts,
     ) {
-        facts.entries.push(entry(self.row.clone(), vip, backends));
+        let backends = Vec::from_iter(backends);
+        let row = if backends.is_empty() { self.rejecting_row() } else { self.row.clone() };
+        facts.entries.push(entry(row, vip, backends));
         if facts.rows.iter().any(|fact| fact.row == self.row) {
             return;
         }
+        rows::root(Table::LoadBalancer, &self.rejecting_row().key)
+            .whole("protocol", Value::optional(Some(self.protocol.name())))
+            .keys("options", [("reject", "true"), ("skip_snat", "true")])
+            .ids(&[rows::RULE_OWNER])
+            .add(facts);
         rows::root(Table::LoadBalancer, &self.row.key)
             .whole("protocol", Value::optional(Some(self.protocol.name())))
             .whole("selection_fields", Value::strings(self.hashed_fields(view)))
-            .keys(
-                "options",
-                [("reject", "true")].into_iter().chain(self.flushes.then_some(("ct_flush", "true"))),
-            )
+            .keys("options", self.flushes.then_some(("ct_flush", "true")))
             .ids(&[rows::RULE_OWNER])
             .add(facts);
     }
@@ -75,9 +85,11 @@ impl LinkBalancer {
     }
 
     pub(super) fn attach(self, link: &Link<'_>, facts: &mut Facts) -> Self {
-        let member = MemberFact { row: link.router(), column: "load_balancer", element: self.row.clone() };
-        if !facts.members.contains(&member) {
-            facts.members.push(member);
+        for element in [self.row.clone(), self.rejecting_row()] {
+            let member = MemberFact { row: link.router(), column: "load_balancer", element };
+            if !facts.members.contains(&member) {
+                facts.members.push(member);
+            }
         }
         self
     }
