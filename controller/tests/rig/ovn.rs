@@ -20,6 +20,9 @@ impl Drop for Ovn<'_> {
     }
 }
 
+/// Long enough for the first pass over 1,000 tenants.
+const TIMEOUT: &str = "--timeout=180";
+
 impl<'a> Ovn<'a> {
     pub fn start(northbound: &'a Server) -> Self {
         let root = Root::from_env().unwrap();
@@ -41,7 +44,7 @@ impl<'a> Ovn<'a> {
     /// Waits until northd has compiled what is in the database now.
     pub fn sync(&self) {
         let database = format!("--db=unix:{}", self.northbound.socket().display());
-        let arguments = [&*database, "--timeout=30", "--wait=sb", "sync"];
+        let arguments = [&*database, TIMEOUT, "--wait=sb", "sync"];
         self.root.run("usr/bin/ovn-nbctl", self.southbound.directory(), &arguments).unwrap();
     }
 
@@ -72,14 +75,14 @@ impl<'a> Ovn<'a> {
     /// for it.
     pub fn wait_up(&self, port: &str) {
         let database = format!("--db=unix:{}", self.northbound.socket().display());
-        let arguments = [&*database, "--timeout=60", "wait-until", "Logical_Switch_Port", port, "up=true"];
+        let arguments = [&*database, TIMEOUT, "wait-until", "Logical_Switch_Port", port, "up=true"];
         self.root.run("usr/bin/ovn-nbctl", self.southbound.directory(), &arguments).unwrap();
     }
 
     /// Waits until every chassis has installed what is in the database now.
     pub fn sync_nodes(&self) -> Result<(), String> {
         let database = format!("--db=unix:{}", self.northbound.socket().display());
-        let arguments = [&*database, "--timeout=60", "--wait=hv", "sync"];
+        let arguments = [&*database, TIMEOUT, "--wait=hv", "sync"];
         let result = self.root.run("usr/bin/ovn-nbctl", self.southbound.directory(), &arguments);
         result.map(drop).map_err(|error| {
             let log = self.southbound.directory().join("northd.log");
