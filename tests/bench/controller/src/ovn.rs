@@ -79,7 +79,7 @@ impl Ovn {
         self.northd.kill();
     }
 
-    /// Starts northd anew, and waits until it has caught up.
+    /// Restarts northd, and waits until it has caught up.
     pub(crate) fn restart_northd(&mut self, jemalloc: bool) -> Result<()> {
         self.stop_northd();
         self.northd = start_northd(&self.northbound, &self.southbound, jemalloc)?;
