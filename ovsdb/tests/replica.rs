@@ -67,6 +67,8 @@ async fn leader_changes(wanted: u64, steps: u64, seed: u64) {
     let mut reader = Mirror::connect(options(cluster.endpoints(), &schema));
     writer.begin().await;
     let mut load = Load::new(schema, seed);
+    writer.submit(load.ballast());
+    writer.answers().await;
     let (mut changes, mut blows) = (0, 0);
     while changes < wanted {
         for _ in 0..steps {

@@ -64,6 +64,15 @@ impl Load {
         operations.push(Operation::insert("Address_Set").column("name", name(number)).build());
         (number, operations)
     }
+
+    /// A ledger entry with many atoms. A server's history never has more atoms than its database, so a nearly
+    /// empty one forgets the transaction from which a client wants to resume.
+    pub fn ballast(&self) -> (u64, Vec<Operation>) {
+        let addresses = Value::strings((0..5000).map(|index| index.to_string()));
+        let count = Operation::mutate("NB_Global").mutation("nb_cfg", Mutator::Add, 1i64);
+        let insert = Operation::insert("Address_Set").column("name", name(0)).column("addresses", addresses);
+        (0, vec![count.build(), insert.build()])
+    }
 }
 
 fn name(number: u64) -> String {
