@@ -134,6 +134,22 @@ async fn windows_end_without_lists_or_inputs() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_queue_that_stays_full_beyond_a_window_loses_no_event() {
+    let mut rig = Rig::start(fake::api(), &[Kind::Pod]);
+    assert!(listed(rig.next().await).is_empty());
+    let count = rig.inputs.max_capacity() + 10;
+    for number in 0..count {
+        rig.api.create(PODS, pod(&format!("p{number}")));
+    }
+    tokio::time::sleep((WINDOW + WINDOW_GRACE) * 3).await;
+    for number in 0..count {
+        let Input::Applied(object) = rig.next().await else { panic!() };
+        assert_eq!(&*object.meta().name, format!("p{number}"));
+    }
+    assert_eq!(rig.status(Kind::Pod).failures, 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_relist_reveals_missed_deletions() {
     let api = fake::api();
     for name in ["stays", "goes"] {

@@ -32,23 +32,27 @@ impl Watch {
         );
         let started = Instant::now();
         let body = self.api.stream(&path, HEAD_TIMEOUT).await?;
-        let deadline = Instant::now() + window + WINDOW_GRACE;
-        match tokio::time::timeout_at(deadline, self.read(body)).await {
-            Err(_) => Err(ApiError::Timeout(window + WINDOW_GRACE).into()),
-            Ok(Err(Stop::Window)) if started.elapsed() < Duration::from_secs(1) => {
+        match self.read(body, window + WINDOW_GRACE).await {
+            Err(Stop::Window) if started.elapsed() < Duration::from_secs(1) => {
                 // Avoid a busy loop against a server that is shutting down.
                 Err(ApiError::Transport("the server closed the watch immediately".to_owned()).into())
             }
-            Ok(result) => result,
+            result => result,
         }
     }
 
-    /// Reads event lines until the stream ends.
-    async fn read(&mut self, mut body: Body) -> Result<(), Stop> {
+    /// Reads event lines until the stream ends, or until it has waited for the server for `limit` in all.
+    ///
+    /// The limit must not interrupt the wait for a busy core: the next watch would resume after that event.
+    async fn read(&mut self, mut body: Body, limit: Duration) -> Result<(), Stop> {
         let kind = self.resource.kind;
         let mut buffer: Vec<u8> = Vec::new();
+        let mut remaining = limit;
         loop {
-            match body.frame().await {
+            let began = Instant::now();
+            let frame = tokio::time::timeout(remaining, body.frame()).await;
+            remaining = remaining.saturating_sub(began.elapsed());
+            match frame.map_err(|_| ApiError::Timeout(limit))? {
                 None => break,
                 Some(Err(error)) => {
                     return Err(ApiError::Transport(crate::kube::client::chain(&error)).into());
