@@ -1,5 +1,5 @@
 #!/bin/bash
-# PID 1 of a guest node. systemd does not finish booting on an emulated CPU that is short of time.
+# PID 1 of a guest node. It boots faster than systemd.sh.
 export PATH=/opt/weir-lab/kube:/usr/sbin:/usr/bin GOGC=400 GODEBUG=asyncpreemptoff=1
 etc=/opt/weir-lab/etc
 mount -t cgroup2 none /sys/fs/cgroup
@@ -24,9 +24,4 @@ keep kube-proxy kube-proxy.json
 until [ -S /run/containerd/containerd.sock ]; do sleep 1; done
 keep kubelet kubelet.json "--kubeconfig=$etc/kubelet.kubeconfig" "--node-ip=$(< "$etc/node-ip")" --housekeeping-interval=60s
 
-# A busy guest's clock falls behind, and northd would delete the MAC bindings that it stamps.
-while :; do
-    now=$(< /sys/class/rtc/rtc0/since_epoch)
-    ((now - EPOCHSECONDS < 20)) || date --set "@$now" > /dev/null
-    sleep 10
-done
+exec bash "$etc/clock.sh"

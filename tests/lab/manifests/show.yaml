@@ -21,6 +21,7 @@ spec:
         imagePullPolicy: Never
         command: [sh, -c, "head -c 65536 /dev/urandom >/www/blob; sha256sum </www/blob >/www/sum; hostname >/www/index.html; exec httpd -f -p 8080 -h /www"]
         ports: [{containerPort: 8080}]
+        securityContext: {capabilities: {add: [NET_RAW]}} # For ping; CRI-O does not grant it by default.
         readinessProbe: {httpGet: {path: /sum, port: 8080}, periodSeconds: 1}
 ---
 apiVersion: apps/v1
@@ -40,6 +41,7 @@ spec:
         imagePullPolicy: Never
         command: [sh, -c, "head -c 65536 /dev/urandom >/www/blob; sha256sum </www/blob >/www/sum; hostname >/www/index.html; exec httpd -f -p 8080 -h /www"]
         ports: [{containerPort: 8080}]
+        securityContext: {capabilities: {add: [NET_RAW]}} # For ping; CRI-O does not grant it by default.
         readinessProbe: {httpGet: {path: /sum, port: 8080}, periodSeconds: 1}
 ---
 apiVersion: v1

@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::cache::Cache;
+use crate::oci::{self, Image};
 use crate::ovn::Ovn;
 use crate::progress::{Heartbeat, step};
 use crate::run::{check, command};
@@ -79,6 +80,24 @@ pub(crate) fn root_with(cache: &Cache, kind: &str, what: &str, packages: &[&str]
             bootstrap(packages, draft)
         })
     })
+}
+
+/// Writes an image of a root file system. `add` gets a copy made of hard links, so it must change no file.
+pub(crate) fn write_image(
+    cache: &Cache,
+    root: &Path,
+    name: &str,
+    archive: &Path,
+    add: impl FnOnce(&Path) -> Result<()>,
+) -> Result<()> {
+    let folder = tempfile::tempdir_in(cache.root())?;
+    let copy = folder.path().join("root");
+    let layer = folder.path().join("layer.tar");
+    check(command("cp", ["-al"]).arg(root).arg(&copy))?;
+    add(&copy)?;
+    let mut tar = command("tar", ["--create", "--numeric-owner", "--exclude=./dev/*", "--file"]);
+    check(tar.arg(&layer).arg(".").current_dir(copy))?;
+    oci::write_layer(archive, &std::fs::read(layer)?, &Image { names: &[name], ..Image::default() })
 }
 
 fn bootstrap(packages: &[&str], target: &Path) -> Result<()> {

@@ -1,6 +1,8 @@
 //! Creates a cluster with Weir from scratch, for `make lab` and the end-to-end tests. Independent steps run
 //! concurrently.
 
+use std::path::PathBuf;
+
 use anyhow::{Context, Result, ensure};
 
 use crate::cache::Cache;
@@ -39,6 +41,15 @@ fn lab_tools(cache: &Cache) -> Result<Programs> {
         }),
     ])?;
     built.context("no programs")
+}
+
+/// Starts only the control plane, with the Kubernetes programs in a folder or else the usual ones. The other
+/// functions here continue with that lab.
+pub fn control_plane(name: &str, family: Family, kubernetes: Option<PathBuf>) -> Result<Lab> {
+    let cache = Cache::open()?;
+    let mut programs = lab_tools(&cache)?;
+    programs.kube = kubernetes.unwrap_or(programs.kube);
+    life::up(name, 0, family, &programs, &cache)
 }
 
 /// Brings a lab up (or takes the one that is up), makes and imports the images
@@ -88,12 +99,14 @@ fn boot(
         Some(lab) => life::is_up(&lab)? && lab.nodes()?.len() >= usize::from(nodes),
         None => false,
     };
+    let further_images = Lab::open(name)?.map(|lab| kernel::further_images(&lab)).unwrap_or_default();
     // The new nodes' image store is made while the control plane starts.
     let mut wanted = None;
     at_once::<()>(vec![
         Box::new(|| {
             let mut archives = images::base_archives(&cache, &programs)?;
             archives.push(images::weir_archive(&cache, &programs, Binaries::AsTheyAre)?);
+            archives.extend(further_images);
             let seed = if enough { None } else { Some(seed::ensure(&cache, &archives)?) };
             wanted = Some(Wanted { archives, seed });
             Ok(())

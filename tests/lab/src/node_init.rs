@@ -30,6 +30,8 @@ use crate::state::read_json;
 /// Where a node finds its configuration (`etc`) and programs (`kube`, `lab`).
 pub const INSIDE: &str = "/opt/weir-lab";
 
+pub(crate) const CRI_O_SOCKET: &str = "/var/run/crio/crio.sock";
+
 /// Directories that start empty and survive a reboot. They are bind-mounted from disk, because containerd
 /// stacks its own overlays on them.
 pub const BINDS: &[&str] = &[
@@ -255,13 +257,13 @@ const SHUTDOWN_LIMIT: Duration = Duration::from_secs(5);
 fn services(config: &Config) -> Vec<Service> {
     let service =
         |name, args: Vec<String>, after| Service { name, args, pid: None, due: Some(Instant::now()), after };
-    let containerd = Some("/run/containerd/containerd.sock");
+    let (runtime, file, socket) = if Path::new(INSIDE).join("etc/crio.conf").exists() {
+        ("crio", "crio.conf", CRI_O_SOCKET)
+    } else {
+        ("containerd", "containerd.toml", "/run/containerd/containerd.sock")
+    };
     vec![
-        service(
-            "containerd",
-            vec![format!("--config={INSIDE}/etc/containerd.toml"), "--log-level=warn".into()],
-            None,
-        ),
+        service(runtime, vec![format!("--config={INSIDE}/etc/{file}"), "--log-level=warn".into()], None),
         service(
             "kubelet",
             vec![
@@ -272,7 +274,7 @@ fn services(config: &Config) -> Vec<Service> {
                 "--root-dir=/var/lib/kubelet".into(),
                 "--v=1".into(),
             ],
-            containerd,
+            Some(socket),
         ),
         service("kube-proxy", vec![format!("--config={INSIDE}/etc/kube-proxy.json"), "--v=1".into()], None),
     ]

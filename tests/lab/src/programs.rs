@@ -23,7 +23,7 @@ pub const COREDNS_VERSION: &str = "1.14.4";
 pub const HELM_VERSION: &str = "4.3.2";
 
 /// The nearest versions on conda-forge.
-const CONDA_KUBERNETES: &[&str] = &["kubernetes-server=1.34.3", "kubernetes-client=1.34.3"];
+pub(crate) const CONDA_KUBERNETES: &str = "1.34.3";
 const CONDA_HELM: &str = "kubernetes-helm=4.2.0";
 const CONDA_COREDNS: &str = "coredns=1.8.4";
 
@@ -109,7 +109,7 @@ pub fn e2e_suite(cache: &Cache) -> Result<PathBuf> {
         ("ginkgo", "github.com/onsi/ginkgo/v2/ginkgo"),
         ("agnhost", "k8s.io/kubernetes/test/images/agnhost"),
     ];
-    module(cache, "e2e", &kube_flags(), &outputs)
+    module(cache, "e2e", &kube_flags(KUBERNETES_VERSION), &outputs)
 }
 
 /// Builds the server of the e2e suite's image `regression-issue-74839`, which sends invalid TCP segments.
@@ -118,14 +118,20 @@ pub fn e2e_invalid_segments(cache: &Cache) -> Result<PathBuf> {
     Ok(module(cache, "e2e", "-s -w", &outputs)?.join("server"))
 }
 
+/// A folder with conda-forge's build of a Kubernetes version, and etcd.
+pub(crate) fn packaged_kubernetes(cache: &Cache, version: &str) -> Option<PathBuf> {
+    let [server, client] = ["server", "client"].map(|part| format!("kubernetes-{part}={version}"));
+    // conda-forge's etcd is too old for the API server's consistent reads from its cache.
+    let add_etcd = |folder: &Path| debian::extract_program("etcd-server", "etcd", folder);
+    conda::install(cache, "packaged-kube", &[&server, &client], KUBE_NAMES, add_etcd)
+}
+
 /// Builds what the cache lacks: minutes on a cold machine, nothing on a warm one.
 pub fn ensure(cache: &Cache) -> Result<Programs> {
     let module = |name: &str, flags: &str, outputs: &[(&str, &str)]| module(cache, name, flags, outputs);
-    // conda-forge's etcd is too old for the API server's consistent reads from its cache.
-    let add_etcd = |folder: &Path| debian::extract_program("etcd-server", "etcd", folder);
-    let kube = match conda::install(cache, "packaged-kube", CONDA_KUBERNETES, KUBE_NAMES, add_etcd) {
+    let kube = match packaged_kubernetes(cache, CONDA_KUBERNETES) {
         Some(folder) => folder,
-        None => module("kube", &kube_flags(), &[("kube", ".")])?,
+        None => module("kube", &kube_flags(KUBERNETES_VERSION), &[("kube", ".")])?,
     };
     let coredns = match conda::install(cache, "conda-coredns", &[CONDA_COREDNS], &["coredns"], |_| Ok(())) {
         Some(folder) => folder,
@@ -140,8 +146,7 @@ pub fn ensure(cache: &Cache) -> Result<Programs> {
 
 /// Link flags: no debug data, and the version that Kubernetes' own release
 /// scripts put into its programs (clients and servers compare it).
-fn kube_flags() -> String {
-    let version = KUBERNETES_VERSION;
+pub(crate) fn kube_flags(version: &str) -> String {
     let minor = version.split('.').nth(1).unwrap_or_default();
     let mut flags = "-s -w".to_owned();
     for package in ["k8s.io/component-base/version", "k8s.io/client-go/pkg/version"] {
@@ -208,6 +213,8 @@ mod tests {
         };
         assert!(module("kube").contains(&format!("k8s.io/kubernetes v{KUBERNETES_VERSION}\n")));
         assert!(module("e2e").contains(&format!("k8s.io/kubernetes v{KUBERNETES_VERSION}\n")));
+        let newest = crate::versions::NEWEST_KUBERNETES;
+        assert!(module("kube-newest").contains(&format!("k8s.io/kubernetes v{newest}\n")));
         assert!(module("coredns").contains(&format!("github.com/coredns/coredns v{COREDNS_VERSION}\n")));
         assert!(module("helm").contains(&format!("helm.sh/helm/v4 v{HELM_VERSION}\n")));
         let dockerfile =
@@ -221,6 +228,6 @@ mod tests {
             );
         }
         assert!(module("gobgp").contains(&format!("osrg/gobgp/v4 {}\n", pinned("GOBGP"))));
-        assert!(kube_flags().contains("gitMinor=34 "));
+        assert!(kube_flags(KUBERNETES_VERSION).contains("gitMinor=34 "));
     }
 }

@@ -15,7 +15,8 @@ use crate::{api, cache, kernel, node, programs};
 const CONFIGURATIONS: &str = "etc/cni/net.d";
 /// The runtime uses the first configuration in alphabetical order.
 const MULTUS: &str = "etc/cni/net.d/00-multus.conf";
-const BRIDGE: &str = "10-primary.conflist";
+/// Not a list, since Multus 4.3 drops the own keys of a list's plugins in DEL, and host-local fails.
+const BRIDGE: &str = "10-primary.conf";
 
 /// Turns secondary networks off when dropped, unless they were on before.
 #[must_use]
@@ -43,22 +44,17 @@ pub fn turn_on(lab: &Lab) -> Result<()> {
     api::kubectl(lab, ["wait", "--for=condition=Established", crd])?;
     let multus = programs::multus(&lab.cache)?;
     for node in lab.nodes()? {
-        let primary =
-            configurations(lab, &node)?.into_iter().filter(|name| name.ends_with(".conflist")).min();
+        let primary = configurations(lab, &node)?
+            .into_iter()
+            .filter(|name| name == BRIDGE || name.ends_with(".conflist"))
+            .min();
         let primary = primary.with_context(|| format!("{} has no network; run `lab install`", node.name))?;
-        let mut config = json!({
+        let config = json!({
             "cniVersion": "0.3.1", "name": "multus-cni-network", "type": "multus",
             "capabilities": {"portMappings": true},
             "kubeconfig": format!("{INSIDE}/etc/kubelet.kubeconfig"),
+            "clusterNetwork": format!("/{CONFIGURATIONS}/{primary}"),
         });
-        if primary == BRIDGE {
-            // With a file, Multus 4.3 drops the plugins' own keys in DEL, and host-local fails.
-            config["delegates"] = json!([crate::state::read_json::<serde_json::Value>(
-                &path(lab, &node, CONFIGURATIONS).join(primary)
-            )?]);
-        } else {
-            config["clusterNetwork"] = format!("/{CONFIGURATIONS}/{primary}").into();
-        }
         install_plugin(lab, &node, &multus)?;
         replace(lab, &node, MULTUS, config.to_string().as_bytes(), 0o600)?;
     }
@@ -91,8 +87,10 @@ pub fn install_bridge_network(lab: &Lab) -> Result<()> {
     for node in &nodes {
         install_plugin(lab, node, &loopback)?;
         let ipam = json!({"type": "host-local", "subnet": cidr(node)});
-        let bridge = json!({"type": "bridge", "isDefaultGateway": true, "hairpinMode": true, "ipam": ipam});
-        let config = json!({"cniVersion": "0.3.1", "name": "primary", "plugins": [bridge]});
+        let config = json!({
+            "cniVersion": "0.3.1", "name": "primary", "type": "bridge",
+            "isDefaultGateway": true, "hairpinMode": true, "ipam": ipam,
+        });
         replace(lab, node, &format!("{CONFIGURATIONS}/{BRIDGE}"), config.to_string().as_bytes(), 0o600)?;
         let mut script =
             "iptables -t nat -A POSTROUTING -s 10.244.0.0/16 ! -d 10.244.0.0/16 -j MASQUERADE".to_owned();

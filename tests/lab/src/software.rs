@@ -5,18 +5,11 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 
-use crate::cache::{Cache, Key};
-use crate::progress::step;
-use crate::run::{capture, check, command};
-use crate::{api, conda};
+use crate::cache::Cache;
+use crate::conda;
+use crate::go_source::{self, Build};
 
 const GATEWAY_API: &str = "sigs.k8s.io/gateway-api@v1.5.1";
-
-/// Downloads a Go module and returns its folder.
-fn source(cache: &Cache, module: &str) -> Result<PathBuf> {
-    let answer = capture(command("go", ["mod", "download", "-json", module]).current_dir(cache.root()))?;
-    Ok(api::text(&serde_json::from_str(&answer)?, "/Dir").into())
-}
 
 /// Installs a program from conda-forge, or builds it from its Go module, and returns the executable.
 fn program(cache: &Cache, name: &str, version: &str, module: &str) -> Result<PathBuf> {
@@ -24,13 +17,8 @@ fn program(cache: &Cache, name: &str, version: &str, module: &str) -> Result<Pat
     if let Some(folder) = conda::install(cache, &format!("conda-{name}"), &[&package], &[name], |_| Ok(())) {
         return Ok(folder.join(name));
     }
-    cache.get(name, &Key::default().text("module", module).finish(), |draft| {
-        // `go install` refuses a module with replacements.
-        let source = source(cache, module)?;
-        let mut go = command("go", ["build", "-o"]);
-        go.arg(draft).arg(format!("./cmd/{name}")).current_dir(&source);
-        step(&format!("build {name}"), || check(&mut go))
-    })
+    let build = Build { name, module, packages: &[&format!("./cmd/{name}")], ..Build::default() };
+    Ok(build.folder(cache)?.join(name))
 }
 
 /// Traefik's executable.
@@ -47,7 +35,7 @@ pub fn prometheus(cache: &Cache) -> Result<PathBuf> {
 /// The CRDs of the Gateway API's standard channel, as one manifest.
 pub fn gateway_definitions(cache: &Cache) -> Result<String> {
     let mut documents = Vec::new();
-    for entry in fs::read_dir(source(cache, GATEWAY_API)?.join("config/crd/standard"))? {
+    for entry in fs::read_dir(go_source::download(cache, GATEWAY_API)?.join("config/crd/standard"))? {
         let text = fs::read_to_string(entry?.path())?;
         if text.contains("\nkind: CustomResourceDefinition") {
             documents.push(text);

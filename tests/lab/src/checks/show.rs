@@ -50,6 +50,14 @@ pub fn run(lab: &Lab) -> Result<Vec<Outcome>> {
     })
 }
 
+/// Like [`run`], but prints the outcomes and fails unless all are good.
+pub fn pass(lab: &Lab) -> Result<()> {
+    let outcomes = run(lab)?;
+    println!("{}", super::table(&outcomes));
+    ensure!(outcomes.iter().all(|outcome| outcome.good), "a check of `lab show` failed");
+    Ok(())
+}
+
 /// Reads a manifest of the lab and fills in a placeholder.
 pub fn manifest(file: &str, placeholder: &str, value: &str) -> Result<String> {
     let path = source_folder().join("manifests").join(file);

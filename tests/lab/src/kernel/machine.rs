@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Result, bail};
 use serde_json::{Value, json};
 
-use super::disk;
+use super::{disk, kubeadm};
 use crate::guest::{KERNEL_ARGUMENTS, QEMU, quoted};
 use crate::images::Wanted;
 use crate::plan::Net;
@@ -25,6 +25,7 @@ pub(super) fn create(lab: &Lab, node: &Node) -> Result<()> {
     let etc = dir.join("etc");
     fs::rename(dir.join("upper/etc"), etc.join("host"))?;
     fs::write(etc.join("init.sh"), include_str!("../../kernel/init.sh"))?;
+    fs::write(etc.join("clock.sh"), include_str!("../../kernel/clock.sh"))?;
     fs::write(etc.join("node-ip"), read_json::<node_init::Config>(&dir.join("init-config.json"))?.node_ip)?;
     fs::write(etc.join("network"), netns::add_guest(plan, node)?.join("\n") + "\n")?;
     fs::copy(disk::file(lab, "id.pub"), etc.join("ssh.pub"))?;
@@ -40,6 +41,9 @@ pub(super) fn create(lab: &Lab, node: &Node) -> Result<()> {
     kubelet["evictionHard"] = json!({});
     kubelet["runtimeRequestTimeout"] = "10m".into();
     write_json(&etc.join("kubelet.json"), &kubelet)?;
+    if kubeadm::manages(lab, node) {
+        kubeadm::configure(lab, node, &containerd)?;
+    }
 
     let mut overlay = command("qemu-img", ["create", "-q", "-f", "qcow2", "-F", "raw", "-b"]);
     check(overlay.arg(disk::file(lab, "disk")).arg(dir.join("disk")))?;
@@ -55,8 +59,9 @@ pub(crate) fn boot(lab: &Lab, node: &Node) -> Result<()> {
     // A busy guest's clock advances 4 ns per instruction, so the machine's load causes no timeouts in it.
     qemu.args(["-accel", "tcg", "-icount", "shift=2,sleep=on", "-cpu", "Nehalem", "-smp", "1", "-m", "3G"]);
     qemu.arg("-kernel").arg(disk::file(lab, "vmlinuz")).arg("-initrd").arg(disk::file(lab, "initramfs"));
+    let system = if kubeadm::manages(lab, node) { "net.ifnames=0" } else { "audit=0 apparmor=0" };
     // Without norandmaps, QEMU would translate a program again for each process.
-    qemu.args(["-append", &format!("{KERNEL_ARGUMENTS} norandmaps audit=0 apparmor=0 nowatchdog")]);
+    qemu.args(["-append", &format!("{KERNEL_ARGUMENTS} norandmaps nowatchdog {system}")]);
     qemu.args([
         "-drive",
         &format!("file={},if=virtio,cache=unsafe", option("disk")),

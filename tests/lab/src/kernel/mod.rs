@@ -4,9 +4,11 @@
 //! has no Open vSwitch and is not among [`Lab::nodes`], and every time limit of the lab grows.
 
 mod disk;
+pub mod kubeadm;
 mod machine;
 
 use std::fs;
+use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -14,7 +16,7 @@ use serde_json::{Value, json};
 pub use self::machine::become_shell;
 pub(crate) use self::machine::{boot, shut_down};
 use crate::progress::{self, quiet_step, say};
-use crate::state::{Lab, Node, lock, read_json};
+use crate::state::{Lab, Node, lock, read_json, write_json};
 use crate::{api, control, life, netns, node, packages};
 
 /// The name of the node for the databases and the controller.
@@ -23,6 +25,7 @@ pub const CENTRAL: &str = "central";
 const ROLE: &str = "lab/central";
 /// Exists in such a lab.
 const MARKER: &str = "run/kernel";
+const FURTHER_IMAGES: &str = "run/guest-images.json";
 /// How much longer everything may take.
 const SLOWNESS: u32 = 8;
 
@@ -52,6 +55,15 @@ pub fn is_guest(lab: &Lab, node: &Node) -> bool {
 /// The node [`CENTRAL`], if the lab has it.
 pub fn central(lab: &Lab) -> Option<Node> {
     read_json(&lab.path("nodes/central/central.json")).ok()
+}
+
+/// Adds image archives to the disk of the guests, which must not exist yet.
+pub fn add_images(lab: &Lab, archives: &[PathBuf]) -> Result<()> {
+    write_json(&lab.path(FURTHER_IMAGES), &archives)
+}
+
+pub(crate) fn further_images(lab: &Lab) -> Vec<PathBuf> {
+    read_json(&lab.path(FURTHER_IMAGES)).unwrap_or_default()
 }
 
 /// Extends this process's time limits if the lab needs that.
@@ -95,6 +107,7 @@ pub(crate) fn up(lab: &Lab, guests: u8) -> Result<()> {
     all.iter().try_for_each(|node| node::start(lab, node))?;
     say("the guests are booting");
     netns::route_pods(&lab.plan, all[0].host())?;
+    all.iter().filter(|node| kubeadm::manages(lab, node)).try_for_each(|node| kubeadm::join(lab, node))?;
     quiet_step("nodes registered", || all.iter().try_for_each(|node| life::wait_registered(lab, node)))?;
     api::kubectl(lab, ["label", "--overwrite", "node", CENTRAL, &format!("{ROLE}=true")])?;
     api::kubectl(lab, ["taint", "--overwrite", "node", CENTRAL, &format!("{ROLE}:NoSchedule")]).map(drop)

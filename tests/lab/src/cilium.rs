@@ -1,0 +1,56 @@
+//! Cilium, built from its Go module and installed with its own chart. It needs nodes with their own kernel.
+
+use std::path::PathBuf;
+
+use anyhow::{Result, ensure};
+
+use crate::cache::{Cache, Key};
+use crate::go_source::{self, Build};
+use crate::plan::{API_PORT, HOST_CONTROL, Net};
+use crate::run::{check, command};
+use crate::state::Lab;
+use crate::{api, debian, install, kernel, source_folder};
+
+const MODULE: &str = "github.com/cilium/cilium@v1.18.2";
+const LINK_FLAGS: &str = "-X github.com/cilium/cilium/pkg/version.ciliumVersion=1.18.2";
+const IMAGE: &str = "localhost/cilium:lab";
+const PACKAGES: &[&str] = &["clang", "bpftool", "iproute2", "iptables", "ipset", "kmod"];
+
+fn file(name: &str) -> PathBuf {
+    source_folder().join("cilium").join(name)
+}
+
+/// The archive of one image for the agent and the operator.
+pub fn archive(cache: &Cache) -> Result<PathBuf> {
+    let build = Build {
+        name: "cilium",
+        module: MODULE,
+        packages: &["./daemon", "./operator", "./plugins/cilium-cni", "./cilium-dbg"],
+        tags: "osusergo,ipam_provider_operator",
+        link_flags: LINK_FLAGS,
+        cgo: false,
+    };
+    let programs = build.folder(cache)?;
+    let script = file("image.sh");
+    let key = Key::default().text("programs", &programs.to_string_lossy()).file("script", &script)?;
+    cache.get("image-cilium", &format!("{}.tar", key.finish()), |draft| {
+        let root = debian::root_with(cache, "cilium-root", "Clang", PACKAGES)?;
+        let source = go_source::download(cache, MODULE)?;
+        debian::write_image(cache, &root, IMAGE, draft, |copy| {
+            check(command("bash", [&script, &source, &programs]).current_dir(copy))
+        })
+    })
+}
+
+/// Chains Cilium after Weir. The guests must have [`archive`].
+pub fn install(lab: &Lab) -> Result<()> {
+    ensure!(kernel::is_used(lab), "Cilium needs a lab on the kernel datapath");
+    api::apply(lab, include_str!("../cilium/chain.yaml"))?;
+    let chart = go_source::download(&lab.cache, MODULE)?.join("install/kubernetes/cilium");
+    let api_server = lab.plan.primary(Net::Management, HOST_CONTROL);
+    let mut helm = install::helm_command(lab)?;
+    helm.args(["upgrade", "--install", "cilium"]).arg(chart).arg("--values").arg(file("values.yaml"));
+    helm.arg(format!("--set=k8sServiceHost={api_server},k8sServicePort={API_PORT}"));
+    check(helm.arg(format!("--set=image.override={IMAGE},operator.image.override={IMAGE}")))?;
+    install::wait_rollout(lab, "daemonset", "cilium")
+}
