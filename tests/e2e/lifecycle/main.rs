@@ -18,3 +18,4 @@ mod secondary;
 mod start;
 mod storage;
 mod upgrade;
+mod versions;
