@@ -25,10 +25,15 @@ const WEB: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 213, 0, 10));
 const SUBNET: &str = "example-green-lan";
 const PROVIDER: &str = "lan.example-green.ovn";
 
-pub(crate) fn create(name: &str) -> Result<Lab> {
+fn create(name: &str) -> Result<Lab> {
+    create_with(name, secondary::turn_on)
+}
+
+/// A lab without Weir, with a primary network and Multus.
+pub(crate) fn create_with(name: &str, install_multus: fn(&Lab) -> Result<()>) -> Result<Lab> {
     let lab = demo::prepare_bare(name, 2, Family::Ipv4, Binaries::Build)?;
     secondary::install_bridge_network(&lab)?;
-    secondary::turn_on(&lab)?;
+    install_multus(&lab)?;
     life::wait_nodes_ready(&lab, PATIENCE)?;
     Ok(lab)
 }

@@ -50,7 +50,8 @@ fn attachments_reach_the_outside(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn the_primary_network_is_undisturbed_and_attachments_reach_the_outside() -> Result<()> {
-    with_lab("harvester", secondary::create, |cluster| {
+    let create = |name: &str| secondary::create_with(name, lab::thick_multus::install);
+    with_lab("harvester", create, |cluster| {
         let namespace = Namespace::create(cluster, "primary")?;
         let [client, web] = start(&namespace, [("client", "n1", json!({})), ("web", "n2", json!({}))])?;
         let vips = service(cluster, &namespace, "web", json!({}))?;

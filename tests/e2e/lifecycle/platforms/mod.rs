@@ -1,6 +1,7 @@
 //! Stand-ins in the shapes of Harvester's and Genestack's Kube-OVN migrate and roll back under traffic.
 
 mod harvester;
+mod neutron;
 mod openstack;
 
 use anyhow::Result;
