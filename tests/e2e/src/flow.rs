@@ -84,7 +84,10 @@ pub fn netns(cluster: &Cluster, on: &Node, pod: &PodView) -> Result<String> {
     let port = format!("{}.{}", pod.name, pod.namespace);
     let switch = cluster.open_vswitch(on)?;
     let interfaces = switch.replica.table("Interface").context("no table Interface")?;
-    let found = interfaces.rows().find(|row| row.map_get("external_ids", "iface-id") == Some(&*port));
+    // Behind another plugin, a pod has only attachments, whose ports have a suffix.
+    let is_own = |id: &str| id == port || id.starts_with(&format!("{port}."));
+    let own = interfaces.rows().filter(|row| row.map_get("external_ids", "iface-id").is_some_and(is_own));
+    let found = own.min_by_key(|row| row.map_get("external_ids", "iface-id").map(str::len));
     let path = found.and_then(|row| row.map_get("external_ids", "pod_netns").map(str::to_owned));
     path.with_context(|| format!("no interface of {port} on {}", on.name))
 }

@@ -1,5 +1,6 @@
 //! Virtual machines of the real KubeVirt, with emulated guests.
 
+mod behind_a_plugin;
 mod echo;
 mod vm;
 
@@ -26,6 +27,7 @@ use self::echo::Echo;
 use self::vm::{Vm, patiently};
 
 const NAMESPACE: &str = "example-vms";
+const PROVIDER: &str = "lan.example-vms.ovn";
 /// Those of the example.
 const ADDRESSES: [&str; 2] = ["10.214.0.100", "fd00:10:214::100"];
 const MAC: &str = "02:00:00:14:01:00";
@@ -53,6 +55,23 @@ fn example() -> Result<[Value; 3]> {
     let spec = json!({"volumes": null, "terminationGracePeriodSeconds": 0, "domain": domain});
     json_patch::merge(&mut objects[2]["spec"]["template"]["spec"], &spec);
     Ok(objects)
+}
+
+/// The Subnet and the NetworkAttachmentDefinition of a secondary network.
+fn lan() -> [Value; 2] {
+    let config = json!({
+        "cniVersion": "0.3.1", "type": "kube-ovn", "server_socket": "/run/openvswitch/kube-ovn-daemon.sock",
+        "provider": PROVIDER,
+    });
+    let lan = json!({
+        "apiVersion": "kubeovn.io/v1", "kind": "Subnet", "metadata": {"name": "lan"},
+        "spec": {"cidrBlock": "10.214.1.0/24", "provider": PROVIDER},
+    });
+    let definition = json!({
+        "apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition",
+        "metadata": {"name": "lan", "namespace": NAMESPACE}, "spec": {"config": config.to_string()},
+    });
+    [lan, definition]
 }
 
 struct Stage<'a> {
@@ -259,18 +278,7 @@ fn guests_keep_their_addresses_and_connections() -> Result<()> {
     with_lab("kubevirt", create, |cluster| {
         let namespace = &Namespace::create(cluster, NAMESPACE)?;
         let [_, subnet, machine] = example()?;
-        let config = json!({
-            "cniVersion": "0.3.1", "type": "kube-ovn", "server_socket": "/run/openvswitch/kube-ovn-daemon.sock",
-            "provider": "lan.example-vms.ovn",
-        });
-        let lan = json!({
-            "apiVersion": "kubeovn.io/v1", "kind": "Subnet", "metadata": {"name": "lan"},
-            "spec": {"cidrBlock": "10.214.1.0/24", "provider": config["provider"]},
-        });
-        let definition = json!({
-            "apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition",
-            "metadata": {"name": "lan", "namespace": NAMESPACE}, "spec": {"config": config.to_string()},
-        });
+        let [lan, definition] = lan();
         namespace.apply(&[subnet, lan, definition])?;
         let [client] = start(namespace, [("client", "n1", json!({keys::NETWORKS: "lan"}))])?;
         namespace.apply(std::slice::from_ref(&machine))?;
