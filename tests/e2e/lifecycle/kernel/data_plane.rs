@@ -13,19 +13,19 @@ use serde_json::json;
 
 use super::{LAB, create, in_pod, start_in_pod};
 
-const ROUNDS: usize = 3;
-/// Each client's command, and its work: megabits, requests and connections.
-const LOADS: [(&str, f64); 3] = [
-    ("iperf3 --client SERVER --bytes 12500000", 100.0),
-    ("ab -q -k -n 4000 -c 4 http://SERVER/", 4000.0),
-    ("ab -q -n 1000 -c 4 http://SERVER/", 1000.0),
+/// Each client's command, its work in megabits, requests or connections, and its rounds. Among many short rounds,
+/// one misses the node's periodic work.
+const LOADS: [(&str, f64, usize); 3] = [
+    ("iperf3 --client SERVER --bytes 62500000", 500.0, 2),
+    ("ab -q -k -n 2000 -c 4 http://SERVER/", 2000.0, 7),
+    ("ab -q -n 500 -c 4 http://SERVER/", 500.0, 7),
 ];
 const NGINX: &str = "master_process off; pid /dev/null; events {} \
     http { access_log off; keepalive_requests 100000; server { listen 80; return 200 ok; } }";
-/// Prints the CPU's busy ticks, less those of the kubelet and the container runtime with their children.
-const BUSY: &str = r"busybox awk 'NR == 1 { sum = $2 + $3 + $4 + $7 + $8 }
-    $2 ~ /^.(kubelet|kube-proxy|containerd)/ { sum -= $14 + $15 + $16 + $17 } END { print sum }' /proc/stat $(
-    pgrep '^(kubelet|kube-proxy|containerd)' | sed 's|.*|/proc/&/stat|')";
+/// Pauses the guest's kubelet until the script ends, since its probes would cost as much as the traffic.
+const QUIET: &str = "trap 'pkill -CONT -x kubelet' EXIT; pkill -STOP -x kubelet; sleep 1";
+/// Prints the CPU's busy time in ticks of 10 ms.
+const BUSY: &str = "busybox awk '{ print int(($1 - $2) * 100) }' /proc/uptime";
 
 #[test]
 fn beside_plain_routing_and_plain_ovs() -> Result<()> {
@@ -57,14 +57,16 @@ fn beside_plain_routing_and_plain_ovs() -> Result<()> {
     })
 }
 
-/// The datapath flows for the server's address that use conntrack, on both nodes.
+/// The datapath flows for the pods' addresses that use conntrack, on both nodes.
 fn lookups(cluster: &Cluster, [client, server]: &[PodView; 2]) -> Result<usize> {
     let address = server.address(true)?;
+    let matches = [address, client.address(true)?].map(|ip| format!("={ip},"));
     let mut count = 0;
     for node in cluster.nodes()? {
         in_pod(cluster, client, &format!("ab -q http://{address}/"))?;
         let dump = cluster.in_switch(&node, &["ovs-appctl", "dpctl/dump-flows"])?;
-        let flows = Vec::from_iter(dump.lines().filter(|flow| flow.contains(&format!("dst={address},"))));
+        let flows =
+            Vec::from_iter(dump.lines().filter(|flow| matches.iter().any(|text| flow.contains(text))));
         ensure!(!flows.is_empty(), "{dump}");
         count += flows.iter().filter(|flow| flow.contains("ct(")).count();
     }
@@ -76,9 +78,9 @@ fn measure(cluster: &Cluster, path: &str, [client, server]: &[PodView; 2]) -> Re
     let address = server.address(true)?.to_string();
     eventually("the server", || in_pod(cluster, client, &format!("ab -q -s 5 http://{address}/")))?;
     let mut row = format!("| {path} |");
-    for (command, work) in LOADS {
+    for (command, work, count) in LOADS {
         let round = format!("{} > /dev/null; {BUSY}\n", command.replace("SERVER", &address));
-        let output = in_pod(cluster, client, &format!("{BUSY}\n{}", round.repeat(ROUNDS)))?;
+        let output = in_pod(cluster, client, &format!("{QUIET}; {BUSY}\n{}", round.repeat(count)))?;
         let ticks = output.lines().map(str::parse).collect::<Result<Vec<i32>, _>>()?;
         let rounds = Vec::from_iter(ticks.windows(2).map(|pair| pair[1] - pair[0]));
         say(format!("{path}: {command}: {rounds:?} ticks"));
