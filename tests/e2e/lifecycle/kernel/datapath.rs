@@ -10,7 +10,7 @@ use e2e::servers::{PORT, blocked, eventually, policy, reachable, service, start}
 use e2e::sockets::Host;
 use e2e::workload::Namespace;
 use lab::checks::probe::{self, PodView, Source};
-use lab::checks::{show, table};
+use lab::checks::show;
 use lab::install::{self, Options};
 use lab::kube_proxy::{self, Mode};
 use lab::plan::Net;
@@ -28,19 +28,19 @@ const SCTP: u16 = 9001;
 const HTTP_NODE_PORT: u16 = 31080;
 const UDP_NODE_PORT: u16 = 31090;
 
-struct Stage<'a> {
+pub(super) struct Stage<'a> {
     cluster: &'a Cluster,
     namespace: &'a Namespace<'a>,
     /// On n1.
-    far: PodView,
+    pub(super) far: PodView,
     /// Both on n2.
-    near: PodView,
+    pub(super) near: PodView,
     server: PodView,
     vips: Vec<IpAddr>,
 }
 
 impl<'a> Stage<'a> {
-    fn set(cluster: &'a Cluster, namespace: &'a Namespace<'a>) -> Result<Self> {
+    pub(super) fn set(cluster: &'a Cluster, namespace: &'a Namespace<'a>) -> Result<Self> {
         let pods = [("far", "n1"), ("near", "n2"), ("server", "n2")];
         let [far, near, server] = start(namespace, pods.map(|(name, node)| (name, node, json!({}))))?;
         let ports = json!([
@@ -114,7 +114,7 @@ impl<'a> Stage<'a> {
     }
 
     /// Traffic through the nodes' own addresses, their tunnels and their NAT.
-    fn check_nodes(&self) -> Result<()> {
+    pub(super) fn check_nodes(&self) -> Result<()> {
         let (cluster, lab) = (self.cluster, &self.cluster.lab);
         for node in cluster.nodes()? {
             let addresses = [true, false].map(|v4| probe::node_address(lab, &node, v4));
@@ -128,7 +128,11 @@ impl<'a> Stage<'a> {
     }
 
     /// Runs `check` while a ProviderNetwork has taken a NIC of both nodes, and again after its deletion.
-    fn with_provider(&self, mut spec: serde_json::Value, check: impl Fn(bool) -> Result<()>) -> Result<()> {
+    pub(super) fn with_provider(
+        &self,
+        mut spec: serde_json::Value,
+        check: impl Fn(bool) -> Result<()>,
+    ) -> Result<()> {
         let (cluster, mut made) = (self.cluster, Made::new(self.cluster));
         let bridged = |wanted: bool| {
             cluster.nodes()?.iter().try_for_each(|node| {
@@ -236,7 +240,7 @@ impl<'a> Stage<'a> {
         self.check_nodes()
     }
 
-    fn reboot(&self) -> Result<()> {
+    pub(super) fn reboot(&self) -> Result<()> {
         let (cluster, lab) = (self.cluster, &self.cluster.lab);
         let node = lab.node("n2")?;
         let boot = || anyhow::Ok(api::get(lab, "/api/v1/nodes/n2")?["status"]["nodeInfo"]["bootID"].take());
@@ -266,9 +270,7 @@ impl<'a> Stage<'a> {
 fn the_charts_defaults_work() -> Result<()> {
     with_lab(LAB, create, |cluster| {
         let restarts = cluster.restarts()?;
-        let outcomes = show::run(&cluster.lab)?;
-        println!("{}", table(&outcomes));
-        ensure!(outcomes.iter().all(|outcome| outcome.good), "a check of `lab show` failed");
+        show::pass(&cluster.lab)?;
         // The kubelet's probes would keep the guests busy, and confirm the entry that `restart_ovs` lets expire.
         cluster.kubectl(&["-n", SYSTEM, "scale", "deployment/coredns", "--replicas=0"])?;
         cluster.kubectl(&["delete", "namespace", show::NAMESPACE, "--wait=false"])?;

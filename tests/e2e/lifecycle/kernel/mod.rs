@@ -1,10 +1,12 @@
 //! The chart's defaults on nodes with their own kernel.
 
+mod cilium;
 mod data_plane;
 mod datapath;
 mod evpn;
 mod ipsec;
 mod ipvs;
+mod kubeadm;
 mod pings;
 
 use std::collections::BTreeMap;
