@@ -12,7 +12,7 @@ NEXTEST := scripts/nextest.sh run --workspace
 # What `make e2e` runs: modules, MODULE::PREFIX, or @PART of tests/e2e/plan.txt.
 E2E_FILES ?= @test
 # The parts of `make test-extended`. Each is a target test-PART.
-PARTS ?= features combined faults ipv4 ipv6 start ha nodes overload upgrade migrate platforms package kernel datapath ipvs ipsec evpn ovn secondary kubevirt interconnection storage
+PARTS ?= features combined faults ipv4 ipv6 start ha nodes overload upgrade migrate platforms versions package kernel datapath ipvs ipsec evpn kubeadm cilium ovn secondary kubevirt interconnection storage
 # The default SUITEs are those of docs/reference/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol services networking cyclonus1 cyclonus2 anp cnp
 # The daemon tests that depend on the datapath, for `make test-kernel`.
@@ -41,12 +41,12 @@ BENCH_RESULTS := docs/reference/performance
 RIG = WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_LAB_PROGRAM=$(LAB)
 # Selected together, so that their benchmarks share one build of the dependencies.
 NODE_CRATES := -p daemon -p gateway
-LIFECYCLE := test-start test-ha test-nodes test-overload test-upgrade test-migrate test-platforms test-package test-secondary test-kubevirt test-interconnection test-storage
+LIFECYCLE := test-start test-ha test-nodes test-overload test-upgrade test-migrate test-platforms test-versions test-package test-secondary test-kubevirt test-interconnection test-storage
 export CARGO_TERM_COLOR ?= never
 # An error's context says where it arose; a backtrace would bury it.
 export RUST_LIB_BACKTRACE ?= 0
 
-.PHONY: $(LIFECYCLE) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-datapath test-ipvs test-ipsec test-evpn build check-unit doctests site
+.PHONY: $(LIFECYCLE) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-datapath test-ipvs test-ipsec test-evpn test-kubeadm test-cilium build check-unit doctests site
 .PHONY: bench-programs release image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-rows bench-data-plane bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
@@ -119,7 +119,7 @@ lint: bootstrap ui-tools site ## Format, clippy, dependency policy, generated fi
 	  scripts/site.sh scripts/tool.sh scripts/ovn.sh \
 	  deploy/scripts/southbound.sh deploy/scripts/start-ic-db.sh deploy/scripts/watchdog.sh deploy/scripts/healthcheck.sh \
 	  deploy/scripts/start-ipsec.sh deploy/scripts/supervise.sh deploy/scripts/ipsec/command.sh tests/lab/kernel/*.sh tests/lab/kubevirt/*.sh \
-	  cli/src/commands/migrate/node.sh tests/e2e/lifecycle/migrate/stand-in.sh
+	  tests/lab/cilium/*.sh tests/lab/cri-o/*.sh cli/src/commands/migrate/node.sh tests/e2e/lifecycle/migrate/stand-in.sh
 	@echo "== go vet"
 	@if command -v go >/dev/null; then CGO_ENABLED=0 go vet tests/e2e/tests/domain_names/clients/client.go; fi
 	@echo "== eslint, types, and whether cli/ui/dist is current"
@@ -148,7 +148,7 @@ test-ipv4 test-ipv6: test-%: $(LAB) tools
 $(LIFECYCLE): test-%: $(LAB) tools
 	@$(NEXTEST) --profile lab --test lifecycle --no-capture $*::
 
-test-datapath test-ipvs test-ipsec test-evpn: test-%: $(LAB) tools
+test-datapath test-ipvs test-ipsec test-evpn test-kubeadm test-cilium: test-%: $(LAB) tools
 	@$(NEXTEST) --profile lab --test lifecycle --no-capture kernel::$*::
 
 # These roll back to releases whose OVN is that of Debian's stable suite.
@@ -162,7 +162,7 @@ test-old-schemas:
 test-ovn: $(LAB) tools
 	@$(MAKE) --no-print-directory unit OVN=stable TEST_FLAGS='northd:: costs:: kernel::restart::'
 	@WEIR_OVN=stable WEIR_NEXT_OVN='$(OVN)' $(NEXTEST) --profile lab --test lifecycle --no-capture ovn::
-	@$(MAKE) --no-print-directory e2e OVN=stable
+	@$(MAKE) --no-print-directory e2e OVN=stable E2E_FILES='@test services::udp_affinity'
 
 # Not nextest, which would boot a guest for each test.
 test-kernel: $(LAB)

@@ -207,6 +207,14 @@ fn udp_affinity_spreads_clients_survives_other_services_and_times_out(cluster: &
     }
 
     let (vip, mut seen) = (sticky("dns", 1)?[0], BTreeSet::new());
+    // Later releases hash the client's address on this datapath. `make test-ovn` checks the timeout.
+    if !cluster.in_central(&["ovn-nbctl", "--version"])?.contains(" 25.03.") {
+        return eventually("the warning", || {
+            let events = cluster.kubectl(&["-n", "sticky", "events", "--for=service/dns"])?;
+            ensure!(events.contains("session affinity is a hash of the client IP"), "{events}");
+            Ok(())
+        });
+    }
     eventually("another backend after the timeout", || {
         std::thread::sleep(Duration::from_secs(3));
         seen.extend(receivers(&[client.address(vip.is_ipv4())?], vip)?);
