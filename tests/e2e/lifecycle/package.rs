@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use e2e::cluster::Cluster;
 use e2e::lifecycle::with_lab;
 use lab::cache::Cache;
@@ -93,9 +93,7 @@ fn wait_ready(lab: &Lab) -> Result<()> {
 
 fn assert_network_works(lab: &Lab) -> Result<()> {
     wait_ready(lab)?;
-    let outcomes = checks::show::run(lab)?;
-    ensure!(outcomes.iter().all(|outcome| outcome.good), "{}", checks::table(&outcomes));
-    Ok(())
+    checks::show::pass(lab)
 }
 
 fn certificates(lab: &Lab) -> Result<Value> {

@@ -100,11 +100,11 @@ fn survive_a_neighbors_flood_and_the_upstream_gateways_failover(cluster: &Cluste
     made.object("Vlan", "vlans", "crowd", json!({ "id": 0, "provider": "crowd" }))?;
     made.subnet(WAN, json!({ "cidrBlock": "172.29.0.0/16,fd00:172:29::/64", "vlan": "crowd" }))?;
     let _crowd = Crowd::create(cluster, routers)?;
-    wait_for("every router's address", PATIENCE * 5, || {
-        std::thread::sleep(Duration::from_secs(5));
+    patiently("every router's address", || {
         let ready = cluster.kubectl(&["get", "ovn-eips", "--output=jsonpath={..status.ready}"])?;
         let count = ready.matches("true").count();
-        Ok(if count == routers { Look::Ready(()) } else { Look::NotYet(format!("{count} are ready")) })
+        ensure!(count == routers, "{count} are ready");
+        Ok(())
     })?;
     let [first, second] = patiently("the meters to be shared", || sharing_subnets(cluster, routers))?;
     let namespace = Namespace::create(cluster, "crowd")?;
