@@ -66,7 +66,10 @@ fn protect(cluster: &Cluster, stranger: &PodView) -> Result<()> {
     let (lab, own) = (&cluster.lab, format!("-n {APP}"));
     let (db, log) =
         (ready_pod(lab, APP, "db")?, || cluster.kubectl(&["-n", APP, "logs", "deployment/visitor"]));
-    let flow = expect_flow(cluster, &own, |it| it.destination.pod == db.name && it.direction == "ingress")?;
+    // A kubelet may still retransmit a probe of the last pod that had this address.
+    let from_pod =
+        |it: &Flow| it.destination.pod == db.name && it.direction == "ingress" && it.source.node.is_empty();
+    let flow = expect_flow(cluster, &own, from_pod)?;
     ensure!(flow.source.workload == "Deployment/api" && flow.services == ["example-flows/db"], "{flow:?}");
     // Only new lines count: a request may still hang on a packet that was dropped when the stranger's port was added.
     let earlier = log()?.len();
