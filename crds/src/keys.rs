@@ -285,6 +285,8 @@ keys! {
     BGP_IMPORT = "bgp_import";
     /// BgpConf, VpcNatGateway: the CIDRs within which routes are announced.
     BGP_EXPORT = "bgp_export";
+    /// Gateway pod: the name of its gateway, if that uses BFD.
+    BFD_GATEWAY = "bfd_gateway";
     /// Gateway pod: the UID of its gateway, if that speaks BGP.
     BGP_GATEWAY = "bgp_gateway";
     /// Node: the sessions of its speaker and its gateway pods as JSON, written by the daemon.

@@ -13,9 +13,9 @@ const HOUR_MS: i64 = 3_600_000;
 
 fn bfd(most: i64) -> Schema {
     object([
-        ("enabled", flag().default(false)),
-        ("minRX", int32().default(1000).range(1, HOUR_MS).about("Milliseconds.")),
-        ("minTX", int32().default(1000).range(1, HOUR_MS).about("Milliseconds.")),
+        ("enabled", flag().default(false).about("Run BFD in the pods.")),
+        ("minRX", int32().default(1000).range(1, HOUR_MS).about("Milliseconds between received packets.")),
+        ("minTX", int32().default(1000).range(1, HOUR_MS).about("Milliseconds between sent packets.")),
         ("multiplier", int32().default(3).range(1, most).about("Missed packets that mean down.")),
     ])
 }
@@ -40,7 +40,10 @@ pub(super) fn vpc_nat_gateway() -> Definition {
         ("namespace", text().about("Namespace of the workload.")),
         ("vpc", text().about("VPC that it serves.")),
         ("subnet", text().about("Subnet of lanIp.")),
-        ("externalSubnets", texts().about("Subnet on the external network.")),
+        (
+            "externalSubnets",
+            texts().about("Subnets on external networks, at most 8. The first has the default route."),
+        ),
         ("lanIp", address().about("Inner address; needed with one replica.")),
         ("replicas", int32().default(1).at_least(1).about("Pods. One has the EIPs and the others stand by.")),
         ("selector", texts().about("key:value pairs that select nodes.")),
@@ -48,7 +51,7 @@ pub(super) fn vpc_nat_gateway() -> Definition {
         ("affinity", foreign_object().about("As in a pod's spec.")),
         ("qosPolicy", text().about("QoSPolicy that limits its bandwidth.")),
         ("bgpSpeaker", speaker.about("Announces its annotated EIPs.")),
-        ("bfd", bfd(255).about("Not supported.")),
+        ("bfd", bfd(255).about("BFD between the replicas, so that one takes over without the controller.")),
         ("internalSubnets", texts().about("Subnets whose outbound traffic takes the gateway.")),
         ("internalCIDRs", texts().about("Sources whose outbound traffic takes the gateway.")),
         ("routes", list(route).about("Routes within its pods.")),
@@ -146,7 +149,10 @@ pub(super) fn vpc_egress_gateway() -> Definition {
                 .default("Required")
                 .about("Whether different nodes for the replicas are Required or Preferred."),
         ),
-        ("bfd", bfd(HOUR_MS).about("Not supported.")),
+        (
+            "bfd",
+            bfd(HOUR_MS).about("BFD between the replicas, so that one takes over without the controller."),
+        ),
         ("bgpConf", text().about("BgpConf whose neighbors it exchanges routes with.")),
         ("evpnConf", text().about("EvpnConf of the VPN that carries its traffic; needs bgpConf.")),
         (
@@ -157,7 +163,10 @@ pub(super) fn vpc_egress_gateway() -> Definition {
         ("tolerations", tolerations().about("As in a pod's spec.")),
         ("resources", foreign_object().about("As in a container.")),
         ("bandwidth", object([("ingress", rate()), ("egress", rate())]).about("Limits of each replica.")),
-        ("observability", observability().about("Not supported.")),
+        (
+            "observability",
+            observability().about("Metrics and a log of connections, from a second container."),
+        ),
     ])
     .with_fields_of::<added::EgressGatewayFields>()
     .rule(
@@ -204,21 +213,28 @@ pub(super) fn vpc_egress_gateway() -> Definition {
 }
 
 fn observability() -> Schema {
-    let enabled = || object([("enabled", flag())]);
-    let log = object([
-        ("enabled", flag()),
-        ("events", anything().about("Start and end of connections.")),
-        ("filters", anything().about("Include and exclude lists.")),
-        (
-            "rateLimit",
-            object([("recordsPerSecond", int32().range(1, 100_000)), ("burst", int32().range(1, 1_000_000))]),
-        ),
+    let enabled = || object([("enabled", flag().about("Serve them."))]);
+    let rate = object([
+        ("recordsPerSecond", int32().range(1, 100_000).about("100 by default.")),
+        ("burst", int32().range(1, 1_000_000).about("1,000 by default.")),
     ]);
+    let log = object([
+        ("enabled", flag().about("Write the log.")),
+        ("events", anything().about("A list of start and end; both by default.")),
+        ("filters", anything().about("The lists include and exclude, of at most 64 rules each.")),
+        ("rateLimit", rate.about("Each pod drops the records above this rate.")),
+    ]);
+    let conntrack = object([
+        ("metrics", enabled().about("Their counters.")),
+        ("log", log.about("A line of JSON for each start and end.")),
+    ]);
+    let monitor =
+        object([("labels", text_map().about("Ignored.")), ("annotations", text_map().about("Ignored."))]);
     object([
-        ("interfaceMetrics", enabled()),
-        ("conntrack", object([("metrics", enabled()), ("log", log)])),
+        ("interfaceMetrics", enabled().about("The counters of the pods' interfaces.")),
+        ("conntrack", conntrack.about("Translated connections.")),
         ("resources", foreign_object().about("As in a container.")),
-        ("serviceMonitor", object([("labels", text_map()), ("annotations", text_map())])),
+        ("serviceMonitor", monitor.about("Ignored: the chart's PodMonitor covers all egress gateways.")),
     ])
 }
 

@@ -40,7 +40,7 @@ spec:
           spec:
             properties:
               attachSubnets:
-                description: Not supported.
+                description: 'With switch_lb_vip: further subnets whose pods can use the SwitchLBRules of this address.'
                 items:
                   type: string
                 type: array

@@ -72,21 +72,22 @@ spec:
                       rule: type(self) == int || self.matches(r'^\s*(([0-9]+|([0-9]+(\.[0-9]+)?|\.[0-9]+)(M|Mi|G|Gi)))[\s,]*$')
                 type: object
               bfd:
-                description: Not supported.
+                description: BFD between the replicas, so that one takes over without the controller.
                 properties:
                   enabled:
                     default: false
+                    description: Run BFD in the pods.
                     type: boolean
                   minRX:
                     default: 1000
-                    description: Milliseconds.
+                    description: Milliseconds between received packets.
                     format: int32
                     maximum: 3600000
                     minimum: 1
                     type: integer
                   minTX:
                     default: 1000
-                    description: Milliseconds.
+                    description: Milliseconds between sent packets.
                     format: int32
                     maximum: 3600000
                     minimum: 1
@@ -178,28 +179,34 @@ spec:
                   type: object
                 type: array
               observability:
-                description: Not supported.
+                description: Metrics and a log of connections, from a second container.
                 properties:
                   conntrack:
+                    description: Translated connections.
                     properties:
                       log:
+                        description: A line of JSON for each start and end.
                         properties:
                           enabled:
+                            description: Write the log.
                             type: boolean
                           events:
-                            description: Start and end of connections.
+                            description: A list of start and end; both by default.
                             x-kubernetes-preserve-unknown-fields: true
                           filters:
-                            description: Include and exclude lists.
+                            description: The lists include and exclude, of at most 64 rules each.
                             x-kubernetes-preserve-unknown-fields: true
                           rateLimit:
+                            description: Each pod drops the records above this rate.
                             properties:
                               burst:
+                                description: 1,000 by default.
                                 format: int32
                                 maximum: 1000000
                                 minimum: 1
                                 type: integer
                               recordsPerSecond:
+                                description: 100 by default.
                                 format: int32
                                 maximum: 100000
                                 minimum: 1
@@ -207,14 +214,18 @@ spec:
                             type: object
                         type: object
                       metrics:
+                        description: Their counters.
                         properties:
                           enabled:
+                            description: Serve them.
                             type: boolean
                         type: object
                     type: object
                   interfaceMetrics:
+                    description: The counters of the pods' interfaces.
                     properties:
                       enabled:
+                        description: Serve them.
                         type: boolean
                     type: object
                   resources:
@@ -222,14 +233,17 @@ spec:
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   serviceMonitor:
+                    description: 'Ignored: the chart''s PodMonitor covers all egress gateways.'
                     properties:
                       annotations:
                         additionalProperties:
                           type: string
+                        description: Ignored.
                         type: object
                       labels:
                         additionalProperties:
                           type: string
+                        description: Ignored.
                         type: object
                     type: object
                 type: object

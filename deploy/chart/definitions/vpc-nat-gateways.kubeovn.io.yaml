@@ -55,21 +55,22 @@ spec:
                 description: Annotations of the pods.
                 type: object
               bfd:
-                description: Not supported.
+                description: BFD between the replicas, so that one takes over without the controller.
                 properties:
                   enabled:
                     default: false
+                    description: Run BFD in the pods.
                     type: boolean
                   minRX:
                     default: 1000
-                    description: Milliseconds.
+                    description: Milliseconds between received packets.
                     format: int32
                     maximum: 3600000
                     minimum: 1
                     type: integer
                   minTX:
                     default: 1000
-                    description: Milliseconds.
+                    description: Milliseconds between sent packets.
                     format: int32
                     maximum: 3600000
                     minimum: 1
@@ -134,7 +135,7 @@ spec:
                     type: string
                 type: object
               externalSubnets:
-                description: Subnet on the external network.
+                description: Subnets on external networks, at most 8. The first has the default route.
                 items:
                   type: string
                 type: array

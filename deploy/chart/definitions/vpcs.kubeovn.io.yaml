@@ -61,7 +61,7 @@ spec:
                 - message: has an unknown field; the known fields are vpcNamespaces
                   rule: 'size(dyn(self)) == (has(self.vpcNamespaces) ? 1 : 0)'
               bfdPort:
-                description: Kube-OVN's router port for BFD. It has no effect on stock OVN.
+                description: Kube-OVN's router port for BFD. A gateway's bfd works without it.
                 properties:
                   enabled:
                     default: false

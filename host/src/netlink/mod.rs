@@ -7,6 +7,7 @@ mod addr;
 mod dns_queue;
 mod error;
 mod exact;
+mod flow_events;
 mod hints;
 mod kinds;
 mod link;
@@ -23,12 +24,14 @@ mod route;
 mod rule;
 mod tc;
 mod types;
+mod virtual_function;
 pub(crate) mod wire;
 
 pub use addr::Address;
 pub use dns_queue::{DnsQueue, QueuedPacket};
 pub use error::{Error, Result};
 pub use exact::{Carried, ExactAddress, ExactRoute, Placed};
+pub use flow_events::{FlowCounters, FlowEvent, FlowEvents};
 pub use hints::{ALL_LINKS, Hints};
 pub use kinds::{NewVlan, VlanLink};
 pub use link::{Link, Veth};
@@ -41,6 +44,7 @@ pub use route::{MAIN_TABLE, Route, RouteKind, Scope, protocol};
 pub use rule::Rule;
 pub use tc::{Netem, Qdisc, Tbf};
 pub use types::{Mac, ParseMacError};
+pub use virtual_function::VfSetting;
 
 use std::future::ready;
 

@@ -11,7 +11,7 @@ use super::{Error, Result};
 
 /// `NFNL_SUBSYS_CTNETLINK << 8 | IPCTNL_MSG_CT_*`.
 const GET_FLOWS: u16 = (1 << 8) | 1;
-const DELETE_FLOW: u16 = (1 << 8) | 2;
+pub(super) const DELETE_FLOW: u16 = (1 << 8) | 2;
 /// `NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_GETGEN`, and `NFTA_GEN_ID`.
 const GET_GENERATION: u16 = (10 << 8) | 16;
 const GENERATION: u16 = 1;
@@ -21,7 +21,7 @@ const REPLY: u16 = 2;
 const STATUS: u16 = 3;
 const PROTOCOL_STATE: u16 = 4;
 const MARK: u16 = 8;
-const ID: u16 = 12;
+pub(super) const ID: u16 = 12;
 const ZONE: u16 = 18;
 /// `IPS_SEEN_REPLY` and `TCP_CONNTRACK_ESTABLISHED`.
 const SEEN_REPLY: u32 = 2;
@@ -51,7 +51,7 @@ pub struct Flow {
     pub zone: u16,
 }
 
-fn attribute(bytes: &[u8], wanted: u16) -> Option<&[u8]> {
+pub(super) fn attribute(bytes: &[u8], wanted: u16) -> Option<&[u8]> {
     attributes(bytes).find(|(kind, _)| *kind == wanted).map(|(_, value)| value)
 }
 
@@ -70,7 +70,7 @@ fn tuple(bytes: &[u8]) -> Option<(u8, Tuple)> {
 }
 
 impl Flow {
-    fn parse(bytes: &[u8]) -> Option<Self> {
+    pub(super) fn parse(bytes: &[u8]) -> Option<Self> {
         let (protocol, original) = tuple(attribute(bytes, ORIGINAL)?)?;
         let zone = attribute(bytes, ZONE).and_then(|zone| zone.try_into().ok()).map_or(0, u16::from_be_bytes);
         Some(Self { protocol, original, reply: tuple(attribute(bytes, REPLY)?)?.1, zone })
@@ -102,6 +102,16 @@ impl Netfilter {
             generation = id.map_or(0, u32::from_be_bytes);
         })?;
         Ok(generation)
+    }
+
+    /// Calls `each` with every entry.
+    ///
+    /// # Errors
+    /// If the netlink request fails.
+    pub fn flows(&self, mut each: impl FnMut(Flow)) -> Result<()> {
+        self.request("list conntrack entries", GET_FLOWS, NLM_F_DUMP, &[0; 4], |_, body| {
+            Flow::parse(body).into_iter().for_each(&mut each);
+        })
     }
 
     /// Calls `each` with the entries that have had a reply and are not closing, and with their marks.

@@ -1,6 +1,10 @@
 //! The configuration of a NAT or egress gateway pod. The controller writes it to a ConfigMap as JSON, and
 //! `weir-gateway` applies it in the pod.
 
+pub mod bfd;
+pub mod networks;
+pub mod observability;
+
 use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
