@@ -15,9 +15,9 @@ use super::generated::{self, Generated};
 use super::nat;
 use super::report::{self, Outcome, conflict, invalid, problem};
 use super::rule_balancer::{Probes, RuleBalancer};
-use crate::compile::lookup::lb_rules::{Port, Rule, router_vpc, serving};
+use crate::compile::lookup::lb_rules::{Port, Rule, attached_switches, router_vpc, serving};
 use crate::compile::view::View;
-use crate::model::compiled::{Facts, Kind, ObjectRef};
+use crate::model::compiled::{Facts, Kind, MemberFact, ObjectRef, RowKey, Table};
 use crate::model::projected::Allocation;
 use crate::model::watched::{Protocol, RouterLbRule, SwitchLbRule};
 
@@ -123,6 +123,7 @@ impl Rule<'_> {
                 nat::route(self.view, (vpc, eip), &all, Some((*protocol, *target)), facts);
             }
         }
+        let attached = if self.on_router { BTreeSet::new() } else { attached_switches(self.view, vpc, vips) };
         for protocol in ports.iter().map(|port| port.0).collect::<BTreeSet<_>>() {
             let mut all = Vec::new();
             for (vip, (_, port, target)) in vips
@@ -138,6 +139,10 @@ impl Rule<'_> {
             }
             // No Kubernetes name has an underscore, so this is no other load balancer's.
             let name = format!("{}_{}", self.service().name, protocol.name());
+            for switch in &attached {
+                let element = RowKey::new(Table::LoadBalancer, &*name);
+                facts.members.push(MemberFact { row: switch.clone(), column: "load_balancer", element });
+            }
             RuleBalancer {
                 name,
                 vpc,

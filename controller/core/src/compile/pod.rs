@@ -11,6 +11,7 @@ use std::sync::Arc;
 use crds::{keys, names};
 use ovsdb::Value;
 
+use super::lookup::gateways;
 use super::subnet::acls;
 use super::subnet::localnet::{self, Segment};
 use super::{dhcp, nat, restricted, rows, security_group, selected, steering, u2o};
@@ -177,7 +178,7 @@ fn interface(
     let (placed, serving) = (known(pod), nic.serving);
     let (mut rerouted, mut eip) = (false, None);
     if nic.ovn {
-        logical_port(view, nic, &subnet, &allocation, facts);
+        logical_port(view, object, nic, &subnet, &allocation, facts);
         let grouped = security_group::join(view, object, serving, (&subnet, &allocation), facts);
         rerouted = selected::join(view, (object, &pod.uid), nic.provider, &allocation, grouped, facts);
         acls::join_vlan(&allocation.subnet, &subnet, &allocation.port, facts);
@@ -254,6 +255,7 @@ fn interface(
 
 fn logical_port(
     view: &dyn View,
+    object: &ObjectRef,
     nic: &Nic<'_>,
     subnet: &SubnetView,
     allocation: &Allocation,
@@ -265,7 +267,10 @@ fn logical_port(
     let secure = port_options::flag(&pod.requests, keys::PORT_SECURITY);
     let secure = secure.map_or(view.config().port_security, |flag| flag.unwrap_or(true));
     let security = secure.then(|| [std::slice::from_ref(&address), &vips].concat().join(" "));
-    let mut addresses = vec![address.clone()];
+    // OVN resolves an address that no port lists by ARP, so another replica can answer for it.
+    let gateway = pod.requests.get(keys::BFD_GATEWAY);
+    let is_movable = gateway.is_some_and(|gateway| gateways::is_bfd_replica(view, object, gateway));
+    let mut addresses = vec![if is_movable { allocation.mac.to_string() } else { address }];
     if port_options::flag(&pod.requests, keys::LAYER2_FORWARD) == Some(Ok(true)) {
         addresses.push("unknown".into());
     }

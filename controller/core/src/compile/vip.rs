@@ -12,8 +12,9 @@ use crds::keys;
 use ovsdb::Value;
 use serde_json::json;
 
+use super::lookup::lb_rules::has_switch;
 use super::report;
-use super::rows::{self, NOT_YET};
+use super::rows::{self, NO_EFFECT};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Keep, Kind, ObjectRef, RowKey, Table};
 use crate::model::projected::{Allocation, AllocationStatus, SubnetView, VipView};
@@ -74,7 +75,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         let (spec, v4, v6) = (&stored.spec, report::text(allocation.v4), report::text(allocation.v6));
         report::fill_spec(&mut facts, &**stored, [("v4ip", &spec.v4_ip, v4), ("v6ip", &spec.v6_ip, v6)]);
     }
-    fields(&object, &vip, allocation, &mut facts);
+    fields(view, &object, &vip, allocation, &mut facts);
     facts
 }
 
@@ -126,7 +127,7 @@ fn ports(
     }
 }
 
-fn fields(object: &ObjectRef, vip: &VipView, allocation: &Allocation, facts: &mut Facts) {
+fn fields(view: &dyn View, object: &ObjectRef, vip: &VipView, allocation: &Allocation, facts: &mut Facts) {
     let user = vip.used_by.as_deref().unwrap_or_default();
     let labels = BTreeMap::from([
         (keys::SUBNET_LABEL.into(), allocation.subnet.clone()),
@@ -143,9 +144,9 @@ fn fields(object: &ObjectRef, vip: &VipView, allocation: &Allocation, facts: &mu
         ("selector".into(), json!(vip.spec.selector)),
     ]);
     rows::kube(facts, object, &vip.uid, Gate::Now, Fields::Status(status));
-    let unused = ineffective_fields(vip).unwrap_or_default();
+    let unused = ineffective_fields(view, vip).unwrap_or_default();
     if !unused.is_empty() {
-        rows::warning(facts, object, &vip.uid, NOT_YET, &unused);
+        rows::warning(facts, object, &vip.uid, NO_EFFECT, &unused);
     }
     let why = (ALLOCATED, &*unused);
     rows::condition(facts, object, &vip.uid, Gate::Committed, ("Ready", true), why);
@@ -159,15 +160,11 @@ fn fields(object: &ObjectRef, vip: &VipView, allocation: &Allocation, facts: &mu
 }
 
 /// Reports fields of the spec that have no effect.
-fn ineffective_fields(vip: &VipView) -> Option<String> {
-    if vip.spec.attach_subnets.is_empty() {
-        return None;
+fn ineffective_fields(view: &dyn View, vip: &VipView) -> Option<String> {
+    let subnets = &vip.spec.attach_subnets;
+    if !subnets.is_empty() && vip.spec.r#type != "switch_lb_vip" {
+        return Some("spec.attachSubnets applies only to type switch_lb_vip; remove it".to_owned());
     }
-    Some(if vip.spec.r#type == "switch_lb_vip" {
-        "spec.attachSubnets is not supported by this version of Weir; existing load balancer attachments \
-         are left unchanged"
-            .to_owned()
-    } else {
-        "spec.attachSubnets applies only to type switch_lb_vip; remove it".to_owned()
-    })
+    let missing = subnets.iter().find(|name| !has_switch(view, name.trim()))?;
+    Some(format!("spec.attachSubnets: Subnet {missing} does not exist, is invalid, or is not an OVN subnet"))
 }

@@ -42,6 +42,8 @@ pub(crate) enum Link {
     Prober,
     /// A LoadBalancer Service with an address that Weir has not given it or taken over.
     ForeignIngress,
+    /// The address of a `switch_lb_vip` Vip that has `attachSubnets`.
+    AttachedVip(IpAddr),
     /// A name in OVN, where dashes and dots are the same.
     DotForm(Arc<str>),
     // The constants and functions below describe the remaining variants.
@@ -241,6 +243,10 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
             links.extend(addresses(&vip.spec.v4_ip).chain(addresses(&vip.spec.v6_ip)));
             links.extend(GeneratedFor::of(meta).map(|owner| Link::Owner(owner.uid.into())));
             links.extend(meta.annotations.get(keys::VPC).cloned().map(Link::Vpc))
+        }
+        Object::Vip(vip) if vip.spec.r#type == "switch_lb_vip" && !vip.spec.attach_subnets.is_empty() => {
+            let ips = [&vip.spec.v4_ip, &vip.spec.v6_ip].into_iter().filter_map(|ip| ip.trim().parse().ok());
+            links.extend(ips.map(Link::AttachedVip));
         }
         Object::TenantNetwork(_) => links.push(of_namespace(&meta.namespace)),
         _ => {}

@@ -259,16 +259,18 @@ impl<'a> StoreReader<'a> {
         (name, subnet): (&str, &SubnetSpec),
     ) -> bool {
         let nat = self.list::<VpcNatGateway>().map(|it| {
-            let external = it.spec.external_subnets.first().map_or(DEFAULT_EXTERNAL_SUBNET, String::as_str);
-            (&it.meta.uid, &*it.spec.namespace, &*it.spec.vpc, external)
+            let subnets = &it.spec.external_subnets;
+            let is_attached = subnets.iter().any(|subnet| subnet == name)
+                || subnets.is_empty() && name == DEFAULT_EXTERNAL_SUBNET;
+            (&it.meta.uid, &*it.spec.namespace, &*it.spec.vpc, is_attached)
         });
         let egress = self.list::<VpcEgressGateway>().map(|it| {
             let vpc = if it.spec.vpc.is_empty() { &*config.cluster_router } else { &it.spec.vpc };
-            (&it.meta.uid, &*it.meta.namespace, vpc, &*it.spec.external_subnet)
+            (&it.meta.uid, &*it.meta.namespace, vpc, it.spec.external_subnet == name)
         });
         nat.chain(egress)
-            .filter(|(_, home, vpc, external)| {
-                **home == **namespace && (*vpc == subnet.vpc || *external == name)
+            .filter(|(_, home, vpc, is_attached)| {
+                **home == **namespace && (*vpc == subnet.vpc || *is_attached)
             })
             .flat_map(|(uid, ..)| self.linked::<Pod>(Link::Owner(uid.clone())))
             .filter(|it| it.meta.namespace == *namespace && *it.meta.name == *pod)

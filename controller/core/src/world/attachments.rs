@@ -71,7 +71,8 @@ fn selections(text: &str) -> Result<Vec<Selection>, String> {
 }
 
 /// Requests that may be made for any interface.
-const REQUESTS: [(&str, &str); 14] = [
+const REQUESTS: [(&str, &str); 15] = [
+    ("bfd_gateway", keys::BFD_GATEWAY),
     ("conntrack_limit", keys::CONNTRACK_LIMIT),
     ("ip_address", keys::IP_ADDRESS),
     ("mac_address", keys::MAC_ADDRESS),

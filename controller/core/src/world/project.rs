@@ -25,6 +25,7 @@ const REQUESTS: &[&str] = &[
     keys::SNAT,
     keys::NORTH_GATEWAY,
     keys::CONNTRACK_LIMIT,
+    keys::BFD_GATEWAY,
 ];
 
 /// Annotations that are a request until the controller writes `allocated`, and its output afterwards.

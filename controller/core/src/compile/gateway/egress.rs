@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use serde_json::{Value, json};
 
 use super::workload::{self, Workload};
-use super::{EGRESS_ID, NO_BFD, Replica, Steering, qos, routing, sessions};
+use super::{EGRESS_ID, Replica, Steering, bfd, observability, qos, routing, sessions};
 use crate::compile::acl;
 use crate::compile::generated::Generated;
 use crate::compile::lookup::gateways::{
@@ -57,8 +57,9 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcEgressGateway, f
         rows::root(Table::PortGroup, &port_group(meta)).ids(&[(EGRESS_ID, &id(meta))]).add(facts);
     }
     let bgp = !spec.bgp_conf.is_empty();
-    let steered = steer(view, gateway, &sessions::preferred(view, &replicas, bgp), facts);
-    let configured = generate(view, gateway, &object, facts).and(steered);
+    let preferred = sessions::preferred(view, &replicas, bgp);
+    let steered = steer(view, gateway, &preferred, facts);
+    let configured = generate(view, gateway, &object, &preferred, facts).and(steered);
     let outcome = configured.clone().and(super::check_ready(&replicas, &object.to_string()));
     let addresses = |of: fn(&Replica<'_>) -> Option<Arc<Allocation>>| -> Vec<String> {
         replicas.iter().filter_map(of).map(|allocation| allocation.joined(",")).collect()
@@ -72,9 +73,8 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcEgressGateway, f
         "externalIPs": addresses(|replica| replica.external.clone()),
         "workload": workload::status(&object, &super::nodes(view, &meta.namespace, meta)),
     });
-    let observed = &spec.observability;
+    let monitor = spec.observability.service_monitor.as_ref();
     let notes = [
-        (spec.bfd.enabled, NO_BFD),
         (
             spec.added.external_network_mode.as_ref().is_some_and(|mode| !mode.is_empty())
                 && !spec.added.uses_primary_network(),
@@ -87,10 +87,8 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcEgressGateway, f
             "with evpnConf, selected pods keep their addresses, and pass only from internalSubnet or a policy's sources",
         ),
         (
-            observed.interface_metrics.enabled
-                || observed.conntrack.metrics.enabled
-                || observed.conntrack.log.enabled,
-            "observability is not supported",
+            monitor.is_some_and(|monitor| !monitor.labels.is_empty() || !monitor.annotations.is_empty()),
+            "observability.serviceMonitor has no effect; the chart's PodMonitor covers all egress gateways",
         ),
         (
             !spec.image.is_empty() && *spec.image != *view.config().image,
@@ -101,11 +99,18 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcEgressGateway, f
             "trafficPolicy Local applies only in the default VPC",
         ),
     ];
-    let notes: Vec<&str> = notes.into_iter().filter_map(|(applies, note)| applies.then_some(note)).collect();
+    let mut notes: Vec<&str> =
+        notes.into_iter().filter_map(|(applies, note)| applies.then_some(note)).collect();
+    notes.extend(timers(spec).and_then(|timers| timers.note(spec.replicas.unwrap_or(1))));
     report::finalizer(facts, gateway, false);
     report::status(facts, gateway, &outcome, status);
     report::degraded(facts, gateway, &outcome, &notes);
     sessions::condition(view, gateway, (&replicas, bgp), facts);
+}
+
+fn timers(spec: &VpcEgressGatewaySpec) -> Option<bfd::Timers> {
+    let bfd = &spec.bfd;
+    bfd.enabled.then_some(bfd::Timers { min_rx: bfd.min_rx, min_tx: bfd.min_tx, multiplier: bfd.multiplier })
 }
 
 /// Only the default VPC has port groups by node.
@@ -183,7 +188,13 @@ fn external_subnet<'a>(view: &dyn View, gateway: &'a VpcEgressGateway) -> Outcom
     Ok(None)
 }
 
-fn generate(view: &dyn View, gateway: &VpcEgressGateway, object: &ObjectRef, facts: &mut Facts) -> Outcome {
+fn generate(
+    view: &dyn View,
+    gateway: &VpcEgressGateway,
+    object: &ObjectRef,
+    serving: &[Replica<'_>],
+    facts: &mut Facts,
+) -> Outcome {
     let (spec, vpc) = (&gateway.spec, vpc(view, &gateway.spec));
     let internal = &internal_subnet(view, spec)?;
     let mut workload =
@@ -261,8 +272,12 @@ fn generate(view: &dyn View, gateway: &VpcEgressGateway, object: &ObjectRef, fac
             pod[list][0]["resources"] = spec.resources.clone();
         }
     }
+    if let Some(timers) = timers(spec) {
+        bfd::configure(view, &gateway.meta, timers, serving, &mut workload);
+    }
+    let observed = observability::configure(view, gateway, &mut workload);
     let labels = json!({ "app": "vpc-egress-gateway", keys::VPC_EGRESS_GATEWAY_LABEL: gateway.meta.name });
-    workload.apply(Generated::new(view, gateway), &labels, replicas, facts).and(routed)
+    workload.apply(Generated::new(view, gateway), &labels, replicas, facts).and(routed).and(observed)
 }
 
 /// Parses Mbit/s, or a quantity with M, Mi, G or Gi.

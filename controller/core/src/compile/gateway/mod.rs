@@ -1,8 +1,11 @@
 //! Gateways in pods. Both kinds run `weir-gateway` between a VPC subnet and an external network, and
 //! configure it through a ConfigMap.
 
+mod bfd;
 pub(super) mod egress;
 pub(super) mod nat;
+mod networks;
+mod observability;
 pub(super) mod qos;
 mod routing;
 pub(super) mod rules;
@@ -18,6 +21,7 @@ use ovsdb::Value;
 use super::report::{self, Outcome, pending};
 use super::steering::{self, cidrs};
 use super::{generated, rows};
+use crate::compile::lookup::gateways::nat_namespace;
 use crate::compile::lookup::pods;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, RowKey, Table};
@@ -27,8 +31,6 @@ use crate::model::watched::{Meta, Pod, VpcNatGateway};
 /// The external ids of the rows of an egress gateway and of a NAT gateway.
 pub(crate) const EGRESS_ID: &str = "vpc-egress-gateway";
 pub(crate) const NAT_ID: &str = "vpc-nat-gateway";
-
-const NO_BFD: &str = "bfd needs Kube-OVN's patched OVN; failover follows pod readiness and node probes";
 
 /// A gateway pod that can carry traffic.
 #[derive(Clone)]
@@ -62,13 +64,6 @@ fn check_ready(replicas: &[Replica<'_>], gateway: &str) -> Outcome {
             pending(format!("{} is not ready; see its events", report::reference(&**replica.pod)))
         }
         None => pending(format!("{gateway} has no running pod")),
-    }
-}
-
-fn nat_namespace(view: &dyn View, gateway: &VpcNatGateway) -> Arc<str> {
-    match &*gateway.spec.namespace {
-        "" => view.config().namespace.clone(),
-        namespace => namespace.into(),
     }
 }
 

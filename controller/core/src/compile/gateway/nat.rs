@@ -9,10 +9,10 @@ use crds::keys;
 use serde_json::json;
 
 use super::workload::{self, Workload};
-use super::{NAT_ID, NO_BFD, Replica, Steering, qos, routing, rules, sessions};
+use super::{NAT_ID, Replica, Steering, bfd, networks, qos, routing, rules, sessions};
 use crate::compile::acl::{self, FAMILIES};
 use crate::compile::generated::{self, Generated};
-use crate::compile::lookup::gateways::{external_subnet, source_set, sources};
+use crate::compile::lookup::gateways::{external_subnet, external_subnets, source_set, sources};
 use crate::compile::report::{self, Outcome, invalid, problem, text};
 use crate::compile::rows;
 use crate::compile::view::View;
@@ -40,7 +40,7 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcNatGateway, fact
     let mut notes = Vec::new();
     let steered = steer(view, gateway, active, facts);
     let outcome = hold_while_used(view, gateway, facts)
-        .and(generate(view, gateway, &object, active, &mut notes, facts))
+        .and(generate(view, gateway, &object, &preferred, &mut notes, facts))
         .and(steered)
         .and(qos::of_gateway(view, gateway).map(drop))
         .and(super::check_nat_ready(view, gateway));
@@ -48,18 +48,17 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcNatGateway, fact
         "ready": outcome.is_ok(),
         "replicas": replicas.len(),
         "lanIp": text(active.map(|replica| replica.internal.joined(","))),
-        "externalSubnets": [external_subnet(gateway)],
+        "externalSubnets": external_subnets(gateway),
         "selector": spec.selector,
         "qosPolicy": spec.qos_policy,
         "internalSubnets": spec.internal_subnets,
         "internalCIDRs": spec.internal_cidrs,
         "workload": workload::status(&object, &super::nodes(view, &namespace, &gateway.meta)),
     });
-    notes.extend(spec.bfd.enabled.then_some(NO_BFD));
+    notes.extend(timers(gateway).and_then(|timers| timers.note(spec.replicas.max(1))));
     let speaker = &spec.bgp_speaker;
     let ignored = speaker.enabled && speaker.extra_args.iter().any(|it| routing::multihop(it).is_none());
     notes.extend(ignored.then_some("of bgpSpeaker.extraArgs, only --ebgp-multihop=TTL has an effect"));
-    notes.extend((spec.external_subnets.len() > 1).then_some("only the first of externalSubnets is used"));
     for pod in generated::pods(view, &namespace, &gateway.meta).into_iter().filter(|pod| pod.ready) {
         let mark = Fields::Annotations([(INITIALIZED.into(), Some("true".into()))].into());
         rows::kube(facts, &report::reference(&**pod), &pod.meta.uid, Gate::Committed, mark);
@@ -70,6 +69,11 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcNatGateway, fact
     report::status(facts, gateway, &outcome, status);
     report::degraded(facts, gateway, &outcome, &notes);
     sessions::condition(view, gateway, (&replicas, speaker.enabled), facts);
+}
+
+fn timers(gateway: &VpcNatGateway) -> Option<bfd::Timers> {
+    let bfd = &gateway.spec.bfd;
+    bfd.enabled.then_some(bfd::Timers { min_rx: bfd.min_rx, min_tx: bfd.min_tx, multiplier: bfd.multiplier })
 }
 
 /// A deleted gateway keeps working until its last IptablesEIP is gone.
@@ -111,7 +115,7 @@ fn generate(
     view: &dyn View,
     gateway: &VpcNatGateway,
     object: &ObjectRef,
-    active: Option<&Replica<'_>>,
+    serving: &[Replica<'_>],
     notes: &mut Vec<&str>,
     facts: &mut Facts,
 ) -> Outcome {
@@ -132,6 +136,7 @@ fn generate(
         &spec.vpc,
         (&spec.subnet, Some(external_subnet(gateway))),
     )?;
+    let attached = networks::attach(view, gateway, &mut workload);
     for (key, value) in &spec.annotations {
         if workload.template["metadata"]["annotations"].get(key).is_none() {
             workload.annotate(key, value);
@@ -152,7 +157,10 @@ fn generate(
         // No pod has the unspecified address, so all stand by until one is ready.
         let nobody = IpAddr::from([0; 4]);
         workload.config.active =
-            Some(active.and_then(|replica| replica.internal.ips().next()).unwrap_or(nobody));
+            Some(serving.first().and_then(|replica| replica.internal.ips().next()).unwrap_or(nobody));
+        if let Some(timers) = timers(gateway) {
+            bfd::configure(view, &gateway.meta, timers, serving, &mut workload);
+        }
     } else {
         let nets = super::cidrs(view, &spec.subnet);
         let inside =
@@ -196,5 +204,5 @@ fn generate(
     let routed =
         if spec.bgp_speaker.enabled { routing::of_nat(view, gateway, &mut workload, facts) } else { Ok(()) };
     let labels = json!({ "app": object.name, keys::VPC_NAT_GW_LABEL: "true" });
-    workload.apply(generated, &labels, spec.replicas.max(1), facts).and(routed)
+    workload.apply(generated, &labels, spec.replicas.max(1), facts).and(routed).and(attached)
 }

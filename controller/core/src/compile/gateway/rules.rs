@@ -55,13 +55,15 @@ impl<'a> Eip<'a> {
             Err(problem) if problem.is_pending() => return gateway.and(Err(problem)),
             allocation => (allocation?, gateway?),
         };
-        let external = gateways::external_subnet(gateway);
+        let external = gateways::external_subnets(gateway);
         let is_overlay =
             |name| view.subnet(name).is_some_and(|it| it.is_ovn() && !it.external && it.spec.vlan.is_empty());
-        if *allocation.subnet != *external && is_overlay(&allocation.subnet) {
+        if !external.contains(&&*allocation.subnet) && is_overlay(&allocation.subnet) {
             return invalid(format!(
-                "IptablesEIP {name} is in the overlay Subnet {}, but VpcNatGateway {} is attached to {external}",
-                allocation.subnet, gateway.meta.name
+                "IptablesEIP {name} is in the overlay Subnet {}, but VpcNatGateway {} is attached to {}",
+                allocation.subnet,
+                gateway.meta.name,
+                external.join(", ")
             ));
         }
         Ok(Self { object, allocation, gateway })

@@ -21,7 +21,7 @@ use crate::model::watched::{AGENT, ConfigMap, Meta, Nad, NadKind};
 
 /// The API server's limit on the data of a ConfigMap.
 const MAX_CONFIG: usize = 1 << 20;
-/// zebra does not start without SYS_ADMIN. The rest lets the agent run FRR as its own user; bgpd gets none of them.
+/// zebra and bfdd do not start without SYS_ADMIN. The rest lets the agent run FRR as its own user; bgpd gets none of them.
 const FRR_CAPABILITIES: [&str; 9] = [
     "NET_ADMIN",
     "NET_RAW",
@@ -50,6 +50,8 @@ pub(super) struct Workload<'a> {
     pub(super) routing: Option<Routing>,
     /// The pod template.
     pub(super) template: Value,
+    /// Further entries of the ConfigMap.
+    files: BTreeMap<&'static str, String>,
 }
 
 impl<'a> Workload<'a> {
@@ -150,11 +152,39 @@ impl<'a> Workload<'a> {
             template["spec"][list][0]["env"] = json!(variables);
         }
         let addressed = kind != NadKind::Other;
-        Ok(Self { view, owner, object, internal: own, provider, addressed, config, routing: None, template })
+        Ok(Self {
+            view,
+            owner,
+            object,
+            internal: own,
+            provider,
+            addressed,
+            config,
+            routing: None,
+            template,
+            files: BTreeMap::new(),
+        })
     }
 
     pub(super) fn annotate(&mut self, key: &str, value: &str) {
         self.template["metadata"]["annotations"][key] = value.into();
+    }
+
+    pub(super) fn add_file(&mut self, key: &'static str, content: &Value) {
+        self.files.insert(key, content.to_string());
+    }
+
+    /// Adds an entry to the pods' Multus annotation.
+    pub(super) fn add_network(&mut self, entry: &str) {
+        let earlier = self.template["metadata"]["annotations"][keys::NETWORKS].as_str().unwrap_or_default();
+        let networks = format!("{earlier},{entry}");
+        self.annotate(keys::NETWORKS, &networks);
+    }
+
+    /// Gives the agent the capabilities that FRR needs.
+    pub(super) fn allow_frr(&mut self) {
+        self.template["spec"]["containers"][0]["securityContext"]["capabilities"]["add"] =
+            json!(FRR_CAPABILITIES);
     }
 
     /// The routing that its pods have now.
@@ -175,7 +205,9 @@ impl<'a> Workload<'a> {
         ]);
         let name = "config-and-password";
         self.template["spec"]["volumes"][0] = json!({ "name": name, "projected": { "sources": sources } });
-        self.template["spec"]["containers"][0]["volumeMounts"][0]["name"] = name.into();
+        for container in self.template["spec"]["containers"].as_array_mut().into_iter().flatten() {
+            container["volumeMounts"][0]["name"] = name.into();
+        }
     }
 
     /// A term that keeps the pods on different nodes.
@@ -192,8 +224,8 @@ impl<'a> Workload<'a> {
         replicas: i32,
         facts: &mut Facts,
     ) -> Outcome {
-        let mut data =
-            BTreeMap::from([(CONFIG_KEY, serde_json::to_string(&self.config).unwrap_or_default())]);
+        let mut data = std::mem::take(&mut self.files);
+        data.insert(CONFIG_KEY, serde_json::to_string(&self.config).unwrap_or_default());
         if let Some(mut routing) = self.routing.take() {
             routing.mounted_secret = match &routing.peering {
                 Some(peering) => peering.password_secret.clone(),
@@ -204,8 +236,7 @@ impl<'a> Workload<'a> {
                 self.mount_password(&secret);
             }
             self.annotate(keys::BGP_GATEWAY, &self.owner.uid);
-            self.template["spec"]["containers"][0]["securityContext"]["capabilities"]["add"] =
-                json!(FRR_CAPABILITIES);
+            self.allow_frr();
         }
         if data.values().map(String::len).sum::<usize>() > MAX_CONFIG {
             return invalid("its rules exceed the 1 MiB of a ConfigMap; move some to another gateway");
@@ -249,7 +280,11 @@ pub(super) fn status(workload: &ObjectRef, nodes: &[Arc<str>]) -> Value {
 
 /// The NetworkAttachmentDefinition of an external subnet, its provider and its kind. A subnet whose
 /// provider names none uses the one of its own name in the controller's namespace.
-fn attachment(view: &dyn View, subnet: &str, provider: &str) -> Outcome<(String, String, NadKind)> {
+pub(super) fn attachment(
+    view: &dyn View,
+    subnet: &str,
+    provider: &str,
+) -> Outcome<(String, String, NadKind)> {
     let (name, namespace) = match provider.split('.').collect::<Vec<_>>()[..] {
         [name, namespace] | [name, namespace, "ovn"] => (name, namespace),
         _ => (subnet, &*view.config().namespace),

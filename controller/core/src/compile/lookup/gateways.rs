@@ -1,5 +1,7 @@
 //! The sources that NAT and egress gateways serve.
 
+use std::sync::Arc;
+
 use crds::VpcEgressGatewaySpec;
 use crds::net::Family;
 use ipnet::IpNet;
@@ -9,8 +11,9 @@ use crate::compile::report::{self, Outcome, invalid};
 use crate::compile::steering::{self, cidrs};
 use crate::compile::view::View;
 use crate::compile::{acl, rows};
+use crate::model::compiled::ObjectRef;
 use crate::model::links::Link;
-use crate::model::watched::{DEFAULT_EXTERNAL_SUBNET, Meta, VpcEgressGateway, VpcNatGateway};
+use crate::model::watched::{DEFAULT_EXTERNAL_SUBNET, Meta, Pod, VpcEgressGateway, VpcNatGateway};
 
 /// The CIDRs of subnets and of address blocks, each with its own outcome.
 pub(in crate::compile) fn sources(
@@ -41,6 +44,36 @@ pub(in crate::compile) fn steered(view: &dyn View, vpc: &str, family: Family) ->
 
 pub(in crate::compile) fn external_subnet(gateway: &VpcNatGateway) -> &str {
     gateway.spec.external_subnets.first().map_or(DEFAULT_EXTERNAL_SUBNET, String::as_str)
+}
+
+pub(in crate::compile) fn external_subnets(gateway: &VpcNatGateway) -> Vec<&str> {
+    let further = gateway.spec.external_subnets.iter().skip(1).map(String::as_str);
+    [external_subnet(gateway)].into_iter().chain(further).collect()
+}
+
+/// Whether a pod is a replica of the gateway of this name, and that gateway uses BFD.
+pub(in crate::compile) fn is_bfd_replica(view: &dyn View, pod: &ObjectRef, gateway: &Arc<str>) -> bool {
+    let stores = view.stores();
+    if stores.is_restricted(&pod.namespace) {
+        return false;
+    }
+    let is_owner = |owner: &Meta| {
+        let mut replicas = stores.linked::<Pod>(Link::Owner(owner.uid.clone()));
+        replicas.any(|replica| replica.meta.namespace == pod.namespace && replica.meta.name == pod.name)
+    };
+    let egress = stores.get::<VpcEgressGateway>(&pod.namespace, gateway);
+    let nat = stores.named::<VpcNatGateway>(gateway);
+    egress.is_some_and(|egress| egress.spec.bfd.enabled && is_owner(&egress.meta))
+        || nat.is_some_and(|nat| {
+            nat.spec.bfd.enabled && is_owner(&nat.meta) && nat_namespace(view, nat) == pod.namespace
+        })
+}
+
+pub(in crate::compile) fn nat_namespace(view: &dyn View, gateway: &VpcNatGateway) -> Arc<str> {
+    match &*gateway.spec.namespace {
+        "" => view.config().namespace.clone(),
+        namespace => namespace.into(),
+    }
 }
 
 pub(in crate::compile) fn source_set(

@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use crds::net::DualIps;
 use crds::{LbRulePort, keys};
 
 use super::pods;
 use crate::compile::report::{self, Outcome, found, invalid};
 use crate::compile::view::View;
-use crate::model::compiled::{Kind, ObjectRef};
-use crate::model::links;
+use crate::model::compiled::{Kind, ObjectRef, RowKey, Table};
+use crate::model::links::{self, Link};
 use crate::model::projected::Allocation;
-use crate::model::watched::{Meta, Protocol, RouterLbRule, SwitchLbRule};
+use crate::model::watched::{Meta, Protocol, RouterLbRule, SwitchLbRule, Vip};
 
 /// What both kinds have in common.
 pub(in crate::compile) struct Rule<'a> {
@@ -62,6 +63,21 @@ pub(in crate::compile) fn serving<'a>(
                 .is_ok_and(|all| all.iter().any(|other| port.is_none_or(|port| (other.0, other.1) == port)))
     });
     Some(found?.meta)
+}
+
+/// The switches in the `attachSubnets` of the Vips that have one of a rule's addresses in its VPC.
+pub(in crate::compile) fn attached_switches(view: &dyn View, vpc: &str, vips: DualIps) -> BTreeSet<RowKey> {
+    let linked = vips.iter().flat_map(|ip| view.stores().linked::<Vip>(Link::AttachedVip(ip)));
+    let in_vpc = linked.filter(|vip| view.subnet(&vip.spec.subnet).is_some_and(|home| home.spec.vpc == vpc));
+    let subnets = in_vpc.flat_map(|vip| &vip.spec.attach_subnets).map(|name| name.trim());
+    subnets
+        .filter(|name| has_switch(view, name))
+        .map(|name| RowKey::new(Table::LogicalSwitch, name))
+        .collect()
+}
+
+pub(in crate::compile) fn has_switch(view: &dyn View, subnet: &str) -> bool {
+    view.subnet(subnet).is_some_and(|subnet| subnet.supported && subnet.invalid.is_none() && subnet.is_ovn())
 }
 
 pub(in crate::compile) fn router_vpc(view: &dyn View, object: &RouterLbRule) -> Outcome<Arc<str>> {

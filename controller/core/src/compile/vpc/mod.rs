@@ -79,7 +79,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     super::service_link::compile(view, name, &mut facts);
     let bfd = bfd::rows(view, name, &spec, &mut facts, &mut found.invalid);
     if !bfd.name.is_empty() {
-        found.notes.push("bfdPort has no effect on stock OVN; gateways fail over by pod readiness".into());
+        found.notes.push("bfdPort has no effect on stock OVN; a gateway's bfd works without it".into());
     }
     if let Some(vpc) = vpc {
         status(view, &object, &vpc, &bfd, &outcome, &mut facts);

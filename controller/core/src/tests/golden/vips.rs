@@ -234,10 +234,10 @@ fn addresses_are_immutable(#[case] change: Value, #[case] said: &str) {
 fn attach_subnets_is_reported_and_the_vip_is_served() {
     let mut bench = super::bench(Families::V4);
     lead(&mut bench, Families::V4);
-    add(&mut bench, "lb", json!({ "type": "switch_lb_vip", "attachSubnets": ["ovn-default"] }));
+    add(&mut bench, "lb", json!({ "type": "switch_lb_vip", "attachSubnets": ["ovn-default", "absent"] }));
     add(&mut bench, "plain", json!({ "attachSubnets": ["ovn-default"] }));
     bench.settle();
-    for (name, word) in [("lb", "load balancer attachments"), ("plain", "only to type switch_lb_vip")] {
+    for (name, word) in [("lb", "Subnet absent does not exist"), ("plain", "only to type switch_lb_vip")] {
         let (state, _, message) = super::condition(&bench, &vip(name), "Ready").unwrap();
         assert!(state == "True" && message.contains("attachSubnets") && message.contains(word), "{message}");
     }

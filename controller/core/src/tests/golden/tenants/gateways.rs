@@ -7,13 +7,18 @@ use crate::model::io::Input;
 use crate::tests::golden::edit;
 
 pub(super) fn config(bench: &Bench, workload: &str) -> Value {
+    file(bench, workload, "config.json")
+}
+
+/// An entry of a gateway's ConfigMap; `null` if it has none.
+pub(super) fn file(bench: &Bench, workload: &str, key: &str) -> Value {
     let map = bench
         .api
         .names(Kind::ConfigMap)
         .into_iter()
         .find(|map| map.name.starts_with(workload))
         .expect(workload);
-    serde_json::from_str(bench.api.get(&map).unwrap()["data"]["config.json"].as_str().unwrap()).unwrap()
+    serde_json::from_str(bench.api.get(&map).unwrap()["data"][key].as_str().unwrap_or("null")).unwrap()
 }
 
 /// Starts a ready pod from a workload's template.
@@ -30,7 +35,7 @@ pub(super) fn start(bench: &mut Bench, workload: &ObjectRef, name: &str, node: &
     pod
 }
 
-fn set_ready(bench: &mut Bench, pod: &ObjectRef, ready: &str) {
+pub(super) fn set_ready(bench: &mut Bench, pod: &ObjectRef, ready: &str) {
     edit(bench, pod, json!({ "status": { "conditions": [{ "type": "Ready", "status": ready }] } }));
 }
 
@@ -40,7 +45,7 @@ fn policies(bench: &Bench) -> Vec<String> {
     all
 }
 
-fn nat_gateway(bench: &mut Bench) -> ObjectRef {
+pub(super) fn nat_gateway(bench: &mut Bench) -> ObjectRef {
     let spec =
         json!({ "vpc": "blue", "subnet": "inside", "lanIp": "10.50.0.254", "externalSubnets": ["wan"] });
     create(bench, Kind::VpcNatGateway, "gw", spec)
@@ -166,7 +171,7 @@ fn one_replica_of_a_nat_gateway_is_active() {
         json!({ "replicas": 2, "internalSubnets": ["inside"], "bfd": { "enabled": true } }),
     );
     assert_eq!(bench.api.names(Kind::StatefulSet), []);
-    assert!(status(&bench, &gateway, "Degraded").starts_with("True NotYetSupported bfd"));
+    assert!(status(&bench, &gateway, "Degraded").starts_with("False"));
     let workload = system(Kind::Deployment, "vpc-nat-gw-gw");
     let first = start(&mut bench, &workload, "z", "n-1");
     start(&mut bench, &workload, "a", "n-2");
@@ -177,7 +182,7 @@ fn one_replica_of_a_nat_gateway_is_active() {
     }
 }
 
-fn egress(bench: &mut Bench, name: &str, policies: Value) -> ObjectRef {
+pub(super) fn egress(bench: &mut Bench, name: &str, policies: Value) -> ObjectRef {
     bench.pass(1_000);
     let selectors = json!([{ "podSelector": { "matchLabels": { "egress": "yes" } } }]);
     let spec = json!({ "vpc": "blue", "internalSubnet": "inside", "externalSubnet": "wan", "selectors": selectors, "policies": policies });

@@ -17,6 +17,37 @@ fn balancers(bench: &Bench) -> Vec<String> {
 }
 
 #[test]
+fn a_vip_attaches_the_rules_of_its_address_and_vpc_to_further_subnets() {
+    let mut bench = tenant();
+    let annotations =
+        json!({ "metadata": { "annotations": { "ovn.kubernetes.io/logical_router": "blue" } } });
+    for (name, vip) in [("r", "10.50.0.99"), ("other", "10.50.0.98")] {
+        let rule = create(&mut bench, Kind::SwitchLbRule, name, spec());
+        crate::tests::golden::edit(&mut bench, &rule, annotations.clone());
+        change(&mut bench, &rule, json!({ "vip": vip }));
+    }
+    let attached = |bench: &Bench| {
+        let switches = bench.rows("Logical_Switch");
+        let switch = switches.iter().find(|row| row.str("name") == Some("ovn-default")).unwrap();
+        let held =
+            |row: &ovsdb::Row| switch.get("load_balancer").unwrap().set_uuids().any(|it| it == row.uuid);
+        let balancers = bench.rows("Load_Balancer");
+        let names = balancers.iter().filter(|row| held(row)).filter_map(|row| row.str("name"));
+        Vec::from_iter(names.filter(|name| name.starts_with("slr-")).map(str::to_owned))
+    };
+    let vip = |subnet| json!({ "type": "switch_lb_vip", "subnet": subnet, "v4ip": "10.50.0.99", "attachSubnets": ["ovn-default"] });
+    create(&mut bench, Kind::Vpc, "red", json!({}));
+    create(&mut bench, Kind::Subnet, "twin", json!({ "vpc": "red", "cidrBlock": "10.50.0.0/24" }));
+    create(&mut bench, Kind::Vip, "of-red", vip("twin"));
+    assert_eq!(attached(&bench), [""; 0]);
+    let of_blue = create(&mut bench, Kind::Vip, "of-blue", vip("inside"));
+    assert_eq!(attached(&bench), ["slr-r_tcp"]);
+    assert_quiet(&mut bench);
+    delete(&mut bench, &of_blue);
+    assert_eq!(attached(&bench), [""; 0]);
+}
+
+#[test]
 fn ready_pods_are_backends_with_health_checks() {
     let mut bench = tenant();
     add_pod(&mut bench, "a", 5, json!({}));

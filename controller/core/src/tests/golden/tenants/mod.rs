@@ -2,6 +2,7 @@
 //! common cluster, and checks all kinds together in every order.
 
 mod bgp;
+mod gateway_options;
 mod gateways;
 mod lb_rules;
 mod load_balancers;
