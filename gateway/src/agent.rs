@@ -6,24 +6,26 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use crds::bgp::{self, Routing};
-use crds::gateway::{CONFIG_KEY, Config};
+use crds::bgp;
+use crds::gateway::CONFIG_KEY;
 use host::firewall::NftTable;
 use host::netlink::{Netfilter, Netlink};
 use host::sys::{FolderWatch, PacketSocket};
 use tokio::time::{Instant, sleep_until};
 
+use crate::bfd::Bfd;
+use crate::files::{self, Files, Settings};
 use crate::flows::Mappings;
 use crate::frr::Frr;
 use crate::interfaces::Interfaces;
 use crate::table;
-use crate::{config, readiness, routes, ruleset, tunnel};
+use crate::{readiness, routes, ruleset, tunnel};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// An address is announced in this many passes, because a frame can be lost.
 const ANNOUNCEMENTS: u8 = 3;
 
-pub(crate) async fn run(directory: &Path, frr: &Frr) -> Result<()> {
+pub(crate) async fn run(directory: &Path, frr: &Frr, bfd: &Bfd) -> Result<()> {
     let probes = readiness::listen()?;
     let watch = FolderWatch::new(directory)
         .inspect_err(|error| tracing::warn!("cannot watch {}, so it is polled: {error}", directory.display()))
@@ -40,10 +42,11 @@ pub(crate) async fn run(directory: &Path, frr: &Frr) -> Result<()> {
         stale_flows: true,
         announcements: None,
     };
+    let mut taken = bfd.taken();
     let mut reported = None;
     loop {
         let loaded = agent.load(directory).await;
-        let applied = agent.reconcile(frr, directory).await;
+        let applied = agent.reconcile(frr, bfd, directory).await;
         let problem = loaded.and(applied).err().map(|error| format!("{error:#}"));
         if reported.as_ref() != Some(&problem) {
             match &problem {
@@ -58,6 +61,11 @@ pub(crate) async fn run(directory: &Path, frr: &Frr) -> Result<()> {
             tokio::select! {
                 biased;
                 () = changed() => break,
+                _ = taken.changed() => {
+                    // Another replica may have announced the EIPs meanwhile.
+                    agent.announcements = None;
+                    break;
+                }
                 () = sleep_until(next) => break,
                 probe = probes.accept() => readiness::answer(probe?.0, problem.as_deref()).await,
             }
@@ -67,10 +75,8 @@ pub(crate) async fn run(directory: &Path, frr: &Frr) -> Result<()> {
 
 /// The last valid configuration.
 struct Accepted {
-    /// The contents of both files.
-    json: (Vec<u8>, Option<Vec<u8>>),
-    config: Config,
-    routing: Option<Routing>,
+    files: Files,
+    settings: Settings,
     /// The tunnel endpoints that the table admits.
     endpoints: BTreeSet<IpAddr>,
     table: NftTable,
@@ -89,53 +95,42 @@ struct Agent {
 
 impl Agent {
     async fn load(&mut self, directory: &Path) -> Result<()> {
-        let [file, second] = [CONFIG_KEY, bgp::CONFIG_KEY].map(|name| directory.join(name));
-        let unusable = |file: &Path| format!("cannot use {}", file.display());
-        let json = (
-            std::fs::read(&file).with_context(|| unusable(&file))?,
-            second.exists().then(|| std::fs::read(&second)).transpose().with_context(|| unusable(&second))?,
-        );
-        if self.accepted.as_ref().is_none_or(|accepted| accepted.json != json) {
-            let config = config::parse(&json.0).with_context(|| unusable(&file))?;
-            let routing = json
-                .1
-                .as_deref()
-                .map(config::parse_routing)
-                .transpose()
-                .with_context(|| unusable(&second))?;
+        let files = Files::read(directory)?;
+        if self.accepted.as_ref().is_none_or(|accepted| accepted.files != files) {
+            let settings = files.parse()?;
             let endpoints = self.accepted.as_ref().map(|it| it.endpoints.clone()).unwrap_or_default();
-            let table = table::prepare(ruleset::render(&config, routing.as_ref(), &endpoints)).await;
-            let table = table.with_context(|| unusable(&file))?;
-            self.accepted = Some(Accepted { json, config, routing, endpoints, table });
+            let table = table::prepare(ruleset::render(&settings, &endpoints)).await;
+            let table = table.with_context(|| files::unusable(directory, CONFIG_KEY))?;
+            self.accepted = Some(Accepted { files, settings, endpoints, table });
         }
         Ok(())
     }
 
-    async fn reconcile(&mut self, frr: &Frr, directory: &Path) -> Result<()> {
-        let Some(Accepted { config, routing, endpoints, table, .. }) = &mut self.accepted else {
+    async fn reconcile(&mut self, frr: &Frr, bfd: &Bfd, directory: &Path) -> Result<()> {
+        let Some(Accepted { settings, endpoints, table, .. }) = &mut self.accepted else {
             return Ok(());
         };
-        let routing = routing.as_ref();
-        let mut interfaces = Interfaces::read(&self.netlink).await?;
+        let config = &settings.config;
+        let routing = settings.routing.as_ref();
+        let mut interfaces = Interfaces::read(&self.netlink, settings.networks.len()).await?;
         interfaces.check(config)?;
+        bfd.configure(settings.bfd.as_ref(), config, &interfaces);
+        let is_active = config
+            .active
+            .is_none_or(|active| interfaces.is_internal(active) || bfd.taken().borrow().contains(&active));
         // The filter comes before forwarding is enabled, and a mapping before its EIP answers.
         self.stale_flows |= table.reconcile(&self.netfilter).await?;
         let mut added = Vec::new();
-        let addressed = interfaces.reconcile(&self.netlink, config, &mut added).await;
-        let routed = routes::reconcile(&self.netlink, (config, routing), &interfaces).await;
+        let addressed = interfaces.reconcile(&self.netlink, settings, is_active, &mut added).await;
+        let routed = routes::reconcile(&self.netlink, settings, &interfaces).await;
         let current =
             tunnel::reconcile(&self.netlink, routing.and_then(|it| it.evpn.as_ref()), &interfaces).await?;
         if current != *endpoints {
-            *table = table::prepare(ruleset::render(config, routing, &current)).await?;
+            *table = table::prepare(ruleset::render(settings, &current)).await?;
             table.reconcile(&self.netfilter).await?;
             *endpoints = current;
         }
-        frr.configure(
-            routing,
-            &interfaces,
-            interfaces.is_active(config),
-            &directory.join(bgp::PASSWORD_FILE),
-        );
+        frr.configure(routing, &interfaces, is_active, &directory.join(bgp::PASSWORD_FILE));
 
         if self.announcements.is_none() {
             added.extend(interfaces.local());

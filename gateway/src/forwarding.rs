@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use crds::gateway::Config;
+use crds::gateway::networks::{self, MAX_NETWORKS};
 use host::sys::{read_sysctl, write_sysctl};
 use ipnet::IpNet;
 
@@ -41,19 +42,35 @@ impl Forwarding {
         if self == Self::None {
             return vec![(IPV4.into(), "0"), (IPV6.into(), "0")];
         }
-        let external = external_interface();
+        let further = (0..MAX_NETWORKS).map(networks::interface);
+        let present =
+            further.filter(|link| read_sysctl(&format!("net/ipv4/conf/{link}/rp_filter")).is_some());
+        let external: Vec<String> = [external_interface().to_owned()].into_iter().chain(present).collect();
         let mut settings = vec![(IPV4.to_owned(), "1")];
-        for link in ["all", "default", internal_interface(), external] {
+        for link in
+            ["all", "default", internal_interface()].into_iter().chain(external.iter().map(String::as_str))
+        {
             // The way back to a VPC source is known only to marked packets.
             settings.push((format!("ipv4/conf/{link}/rp_filter"), "0"));
         }
-        // Addresses of the VPC must not show in ARP on a network that tenants share.
-        settings.push((format!("ipv4/conf/{external}/arp_ignore"), "1"));
-        settings.push((format!("ipv4/conf/{external}/arp_announce"), "2"));
+        for link in &external {
+            // Addresses of the VPC must not show in ARP on a network that tenants share.
+            settings.push((format!("ipv4/conf/{link}/arp_ignore"), "1"));
+            settings.push((format!("ipv4/conf/{link}/arp_announce"), "2"));
+            if self == Self::Dual {
+                settings.push((format!("ipv6/conf/{link}/disable_ipv6"), "0"));
+            }
+        }
         if self == Self::Dual {
-            settings.push((format!("ipv6/conf/{external}/disable_ipv6"), "0"));
             settings.push((IPV6.to_owned(), "1"));
         }
         settings
     }
+}
+
+pub(crate) fn enable_accounting() -> Result<()> {
+    const ACCOUNTING: &str = "net/netfilter/nf_conntrack_acct";
+    write_sysctl(ACCOUNTING, "1")?;
+    ensure!(read_sysctl(ACCOUNTING).is_some_and(|value| value == "1"), "failed to set {ACCOUNTING}");
+    Ok(())
 }

@@ -4,18 +4,18 @@
 //! use a second table that leads into the VPC, so that a source there needs no route of its own.
 //!
 //! With BGP, FRR adds to the main table. The pod's own sessions and tunnels then use a third, so that no learned route
-//! can take them.
+//! can take them. Each [further external network](crate::networks) has a table too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use anyhow::Result;
-use crds::bgp::Routing;
-use crds::gateway::Config;
 use host::netlink::{MAIN_TABLE, Netlink, Route, Rule, Scope};
 use ipnet::IpNet;
 
+use crate::files::Settings;
 use crate::interfaces::Interfaces;
+use crate::networks;
 use crate::ruleset::TO_VPC;
 
 const VPC_TABLE: u32 = 100;
@@ -29,7 +29,8 @@ const BGP: u8 = 186;
 const FALLBACK_METRIC: u32 = 250 << 24;
 
 /// The routes by table and destination.
-fn wanted_routes(config: &Config, interfaces: &Interfaces, bgp: bool) -> BTreeMap<(u32, IpNet), Route> {
+fn wanted_routes(settings: &Settings, interfaces: &Interfaces, bgp: bool) -> BTreeMap<(u32, IpNet), Route> {
+    let config = &settings.config;
     let (internal, external) = (interfaces.internal.index, interfaces.external.index);
     let mut routes = BTreeMap::new();
     // The first route to a destination wins.
@@ -53,9 +54,21 @@ fn wanted_routes(config: &Config, interfaces: &Interfaces, bgp: bool) -> BTreeMa
         for gateway in &config.external_gateways {
             add(table, everything(gateway), external, Some(*gateway));
         }
-        let nets = config.eips.iter().chain(&interfaces.external_addresses);
+        let eips =
+            config.eips.iter().filter(|eip| networks::position(&settings.networks, eip.addr()).is_none());
+        let nets = eips.chain(&interfaces.external_addresses);
         for net in nets.filter(|net| (1..net.max_prefix_len()).contains(&net.prefix_len())) {
             add(table, *net, external, None);
+        }
+    }
+    for ((network, link), table) in settings.networks.iter().zip(&interfaces.further).zip(networks::TABLES) {
+        // A family without EIPs may be disabled on the link.
+        let is_used = |ip: &IpAddr| ip.is_ipv4() || config.eips.iter().any(|eip| eip.addr().is_ipv6());
+        for cidr in network.cidrs.iter().filter(|cidr| is_used(&cidr.addr())) {
+            add(table, *cidr, link.index, None);
+        }
+        for gateway in network.gateways.iter().filter(|gateway| is_used(gateway)) {
+            add(table, everything(gateway), link.index, Some(*gateway));
         }
     }
     for address in &interfaces.internal_addresses {
@@ -75,7 +88,7 @@ fn wanted_routes(config: &Config, interfaces: &Interfaces, bgp: bool) -> BTreeMa
     routes
 }
 
-fn wanted_rules(interfaces: &Interfaces, bgp: bool) -> Vec<Rule> {
+fn wanted_rules(settings: &Settings, interfaces: &Interfaces, bgp: bool) -> Vec<Rule> {
     let from = |address: IpAddr, table| Rule {
         ipv6: address.is_ipv6(),
         priority: RULE_PRIORITY,
@@ -101,6 +114,15 @@ fn wanted_rules(interfaces: &Interfaces, bgp: bool) -> Vec<Rule> {
     let sources = [true, false].into_iter().filter(|_| bgp).filter_map(|ipv4| interfaces.source(ipv4));
     rules
         .extend(sources.map(|address| Rule { priority: RULE_PRIORITY + 1, ..from(address, UNDERLAY_TABLE) }));
+    for (network, table) in settings.networks.iter().zip(networks::TABLES) {
+        for cidr in &network.cidrs {
+            let own = Rule { priority: RULE_PRIORITY + 1, source: Some(*cidr), ..from(cidr.addr(), table) };
+            let marked =
+                Rule { mark: Some(table), mask: Some(u32::MAX), source: None, input: None, ..own.clone() };
+            rules.extend((!rules.contains(&marked)).then_some(marked));
+            rules.push(own);
+        }
+    }
     rules
 }
 
@@ -116,15 +138,13 @@ pub(crate) async fn next_hops(netlink: &Netlink, link: u32) -> Result<BTreeSet<I
 }
 
 /// A route that the kernel refuses does not hold up the others.
-pub(crate) async fn reconcile(
-    netlink: &Netlink,
-    (config, routing): (&Config, Option<&Routing>),
-    interfaces: &Interfaces,
-) -> Result<()> {
-    let (mut outcome, bgp) = (Ok(()), routing.is_some_and(|routing| routing.peering.is_some()));
-    let wanted = wanted_routes(config, interfaces, bgp);
+pub(crate) async fn reconcile(netlink: &Netlink, settings: &Settings, interfaces: &Interfaces) -> Result<()> {
+    let mut outcome = Ok(());
+    let bgp = settings.routing.as_ref().is_some_and(|routing| routing.peering.is_some());
+    let is_own = |table| [VPC_TABLE, UNDERLAY_TABLE].contains(&table) || networks::TABLES.contains(&table);
+    let wanted = wanted_routes(settings, interfaces, bgp);
     let mut found = netlink.routes().await?;
-    found.retain(|route| [MAIN_TABLE, VPC_TABLE, UNDERLAY_TABLE].contains(&route.table));
+    found.retain(|route| route.table == MAIN_TABLE || is_own(route.table));
     found.retain(|route| !(bgp && route.protocol == BGP));
     found.sort();
     for route in wanted.values().filter(|route| found.binary_search(route).is_err()) {
@@ -145,11 +165,8 @@ pub(crate) async fn reconcile(
             tracing::info!("removed a route to {} from table {}", route.destination, route.table);
         }
     }
-    let (wanted, found) = (wanted_rules(interfaces, bgp), netlink.rules().await?);
-    for rule in found
-        .iter()
-        .filter(|rule| [VPC_TABLE, UNDERLAY_TABLE].contains(&rule.table) && !wanted.contains(rule))
-    {
+    let (wanted, found) = (wanted_rules(settings, interfaces, bgp), netlink.rules().await?);
+    for rule in found.iter().filter(|rule| is_own(rule.table) && !wanted.contains(rule)) {
         netlink.delete_rule(rule).await?;
     }
     for rule in wanted.iter().filter(|rule| !found.contains(rule)) {

@@ -5,7 +5,7 @@ mod common;
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use common::{FAMILIES, Family, Network, config, eventually, silent};
+use common::{FAMILIES, Family, Host, Network, config, eventually, silent};
 use serde_json::{Value, json};
 
 const INTERNET: &str = "198.51.100.1";
@@ -380,4 +380,52 @@ fn vxlan_is_accepted_from_trusted_endpoints_without_a_route() {
     eventually("one address is trusted", || ENDPOINTS.map(arrives_from) == [false, true, false]);
     trust(&[]);
     eventually("no address is trusted", || ENDPOINTS.map(arrives_from) == [false; 3]);
+}
+
+/// Both networks lead to the same outside address, and neither has a route to the other.
+#[test]
+fn each_eip_uses_its_own_external_network() {
+    let mut network = Network::with(&config(nat));
+    let second = Host::new();
+    network.gateway.link("ext1", &second, "eth0");
+    second.address("eth0", "203.0.113.1/24");
+    second.address("lo", "198.51.100.1/32");
+    second.serve();
+    let further = json!([{
+        "cidrs": FAMILIES.map(|f| f.net("203.0.113.0/24")),
+        "gateways": FAMILIES.map(|f| f.ip("203.0.113.1")),
+    }]);
+    network.apply_file("networks.json", &further);
+    check_nat(&network);
+    network.apply(&config(|f| {
+        json!({
+            "eips": [f.net("192.0.2.12/24"), f.net("203.0.113.10/24"), f.net("203.0.113.11/24")],
+            "fips": [{"eip": f.ip("203.0.113.10"), "internal": f.ip("10.1.0.5")}],
+            "dnats": [{"protocol": "tcp", "external": f.at("203.0.113.11", 8080), "backends": [f.at("10.1.0.7", 80)]}],
+            "snats": [
+                {"cidr": f.net("10.1.0.0/24"), "eip": f.ip("203.0.113.11")},
+                {"cidr": f.net("10.1.0.7/32"), "eip": f.ip("192.0.2.12")},
+            ],
+        })
+    }));
+    for f in FAMILIES {
+        for (pod, eip) in
+            [("10.1.0.5", "203.0.113.10"), ("10.1.0.6", "203.0.113.11"), ("10.1.0.7", "192.0.2.12")]
+        {
+            assert_eq!(network.pods.connect(f.ip(pod), f.at(INTERNET, 80)).client, f.ip(eip));
+        }
+        assert_eq!(second.connect(f.ip(INTERNET), f.at("203.0.113.10", 80)).server, f.ip("10.1.0.5"));
+        // This backend's own connections leave through the first network.
+        assert!(second.connect(f.ip(INTERNET), f.at("203.0.113.11", 8080)).echoes());
+        assert_eq!(second.connect(f.ip(INTERNET), f.at("203.0.113.11", 80)).server, f.ip("203.0.113.11"));
+        let hairpin = network.pods.connect(f.ip("10.1.0.6"), f.at("203.0.113.11", 8080));
+        assert_eq!(hairpin.server, f.ip("10.1.0.7"));
+    }
+    network.apply(&config(nat));
+    network.apply_file("networks.json", &json!([]));
+    check_nat(&network);
+    let left = network
+        .gateway
+        .sh("ip -o address show ext1 scope global; ip rule; ip -6 rule; ip route show table all");
+    assert!(!left.contains("203.0.113.") && !left.contains("lookup 110"), "{left}");
 }

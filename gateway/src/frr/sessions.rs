@@ -4,25 +4,19 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use crds::bgp::{SOCKET, Session};
 use serde_json::Value;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::net::UnixStream;
+use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 
 use super::{Frr, RUN};
+use crate::vty::Vty;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs a command as `vtysh` does, which would cost a large process each time.
 pub(super) async fn ask(daemon: &str, command: &str) -> Result<Vec<u8>> {
-    let mut vty = BufReader::new(UnixStream::connect(format!("{RUN}/{daemon}.vty")).await?);
-    vty.write_all(format!("{command}\0").as_bytes()).await?;
-    let mut answer = Vec::new();
-    vty.read_until(0, &mut answer).await?;
-    ensure!(answer.pop() == Some(0), "{daemon} closed the connection");
-    Ok(answer)
+    Vty::connect(&format!("{RUN}/{daemon}.vty")).await?.run(command).await
 }
 
 pub(super) async fn serve(frr: &Frr) -> Result<()> {

@@ -86,7 +86,7 @@ pub(crate) fn eventually(what: &str, holds: impl FnMut() -> bool) {
 pub(crate) struct Host(pub(crate) Namespace);
 
 impl Host {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let host = Self(Namespace::fresh().unwrap());
         host.sh("ip link set lo up; echo 0 >/proc/sys/net/ipv6/conf/default/accept_dad");
         host
@@ -104,7 +104,7 @@ impl Host {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    fn link(&self, name: &str, other: &Self, peer: &str) {
+    pub(crate) fn link(&self, name: &str, other: &Self, peer: &str) {
         let namespace = format!("/proc/{}/fd/{}", std::process::id(), other.0.raw_fd());
         self.sh(&format!("ip link add {name} up type veth peer name {peer} netns {namespace}"));
         other.sh(&format!("ip link set {peer} up"));
@@ -119,7 +119,7 @@ impl Host {
     }
 
     /// Sends each client both addresses of its connection, then echoes.
-    fn serve(&self) {
+    pub(crate) fn serve(&self) {
         let listener = self.0.run(|| TcpListener::bind("[::]:80")).unwrap().unwrap();
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -238,9 +238,13 @@ impl Network {
     }
 
     pub(crate) fn apply_routing(&self, routing: &Value) {
+        self.apply_file(crds::bgp::CONFIG_KEY, routing);
+    }
+
+    pub(crate) fn apply_file(&self, name: &str, content: &Value) {
         let draft = self.directory.path().join("draft");
-        fs::write(&draft, routing.to_string()).unwrap();
-        fs::rename(draft, self.directory.path().join(crds::bgp::CONFIG_KEY)).unwrap();
+        fs::write(&draft, content.to_string()).unwrap();
+        fs::rename(draft, self.directory.path().join(name)).unwrap();
         self.wait_ready();
     }
 

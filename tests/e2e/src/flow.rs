@@ -111,7 +111,7 @@ impl Flow {
     }
 
     /// Waits for a recent reply. A busy OVS delays packets, which would count as lost if the flow ended then.
-    fn wait_alive(&self) -> Result<()> {
+    pub fn wait_alive(&self) -> Result<()> {
         const FRESH: f64 = 0.25;
         let limit = Instant::now() + Duration::from_secs(10);
         while Instant::now() < limit {

@@ -16,7 +16,7 @@ use lab::progress::say;
 use lab::{api, secondary};
 use serde_json::{Value, json};
 
-fn addresses(cluster: &Cluster, host: u8) -> Vec<IpAddr> {
+pub(crate) fn addresses(cluster: &Cluster, host: u8) -> Vec<IpAddr> {
     cluster.lab.plan.addresses(Net::Physical, host)
 }
 
@@ -25,7 +25,7 @@ fn list(cluster: &Cluster, host: u8) -> String {
 }
 
 /// The spec of the external Subnet. Dynamic addresses start after host 99.
-fn external(cluster: &Cluster, provider: &str) -> Value {
+pub(crate) fn external(cluster: &Cluster, provider: &str) -> Value {
     let taken = addresses(cluster, 1).into_iter().zip(addresses(cluster, 99));
     json!({
         "cidrBlock": cluster.lab.plan.prefixes(Net::Physical, 0).join(","),
@@ -36,21 +36,21 @@ fn external(cluster: &Cluster, provider: &str) -> Value {
 }
 
 /// Sets one field per family to the addresses of a host.
-fn with_host(cluster: &Cluster, mut spec: Value, [v4, v6]: [&str; 2], host: u8) -> Value {
+pub(crate) fn with_host(cluster: &Cluster, mut spec: Value, [v4, v6]: [&str; 2], host: u8) -> Value {
     for ip in addresses(cluster, host) {
         spec[if ip.is_ipv4() { v4 } else { v6 }] = json!(ip);
     }
     spec
 }
 
-fn attachment(namespace: &Namespace<'_>, config: &Value) -> Result<()> {
+pub(crate) fn attachment(namespace: &Namespace<'_>, config: &Value) -> Result<()> {
     namespace.apply(&[json!({
         "apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition",
         "metadata": { "name": "wan", "namespace": namespace.name }, "spec": { "config": config.to_string() },
     })])
 }
 
-fn expect_source(cluster: &Cluster, pod: &PodView, host: u8) -> Result<()> {
+pub(crate) fn expect_source(cluster: &Cluster, pod: &PodView, host: u8) -> Result<()> {
     for (to, expected) in addresses(cluster, HOST_OUTSIDE).into_iter().zip(addresses(cluster, host)) {
         eventually(&format!("{} to leave from {expected}", pod.name), || {
             let seen = probe::outside(&cluster.lab, &pod.source(), to)?;
