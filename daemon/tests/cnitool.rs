@@ -24,21 +24,21 @@ fn executable() -> PathBuf {
     executable
 }
 
-struct Runtime<'a> {
+pub(crate) struct Runtime<'a> {
     machine: &'a TestNode,
     configurations: PathBuf,
     plugins: String,
     cnitool: PathBuf,
 }
 
-struct Outcome {
-    success: bool,
+pub(crate) struct Outcome {
+    pub(crate) success: bool,
     result: Value,
-    text: String,
+    pub(crate) text: String,
 }
 
 impl<'a> Runtime<'a> {
-    fn new(machine: &'a TestNode) -> Self {
+    pub(crate) fn new(machine: &'a TestNode) -> Self {
         let tools =
             std::env::var("WEIR_CNI_TOOLS").expect("WEIR_CNI_TOOLS names the folder of `lab cni-tools`");
         let (plugins, configurations) = (machine.file("plugins"), machine.file("conf"));
@@ -53,7 +53,7 @@ impl<'a> Runtime<'a> {
         }
     }
 
-    fn write(&self, file: &str, configuration: &Value) {
+    pub(crate) fn write(&self, file: &str, configuration: &Value) {
         std::fs::write(self.configurations.join(file), configuration.to_string()).unwrap();
     }
 
@@ -74,7 +74,7 @@ impl<'a> Runtime<'a> {
         list
     }
 
-    fn call(
+    pub(crate) fn call(
         &self,
         verb: &str,
         network: &str,
@@ -108,7 +108,7 @@ impl<'a> Runtime<'a> {
         }
     }
 
-    fn must(&self, verb: &str, network: &str, pod: &PodView, namespace: &Namespace) -> Value {
+    pub(crate) fn must(&self, verb: &str, network: &str, pod: &PodView, namespace: &Namespace) -> Value {
         let outcome = self.call(verb, network, pod, namespace, "");
         assert!(outcome.success, "{verb} {network}: {}\n{}", outcome.text, self.machine.log());
         outcome.result

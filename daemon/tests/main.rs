@@ -53,4 +53,5 @@ mod underlay_process;
 mod underlay_reconfigured;
 mod underlay_tunnel;
 mod untrusted_pods;
+mod virtual_functions;
 mod watch_refused;

@@ -360,11 +360,6 @@ impl Flags {
             "metrics are served without TLS; add --secure-serving",
         );
         check(
-            self.kubelet_dir != *"/var/lib/kubelet",
-            "kubelet-dir",
-            "it is only used for vhost-user ports, which are not supported yet",
-        );
-        check(
             !self.enable_verbose_conn_check
                 && (self.tcp_conn_check_port != 8100 || self.udp_conn_check_port != 8101),
             "tcp-conn-check-port, udp-conn-check-port",

@@ -127,7 +127,6 @@ fn flags_without_effect_are_reported() {
         ("default-interface-name", "eth1"),
         ("default-provider-name", "other"),
         ("enable-pprof", "true"),
-        ("kubelet-dir", "/data/kubelet"),
         ("ovs-vsctl-concurrency", "5"),
         ("cert-manager-ipsec-cert", "true"),
         ("cert-manager-issuer-name", "other"),

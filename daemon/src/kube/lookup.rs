@@ -73,6 +73,16 @@ impl PodLookup {
         self.get(ips, name, IpView::project).await.map_err(|error| KubeError::new("get the IP object", error))
     }
 
+    /// Whether a namespace is restricted. One that does not exist counts as restricted.
+    pub(crate) async fn is_restricted(&self, namespace: &str) -> Result<bool, KubeError> {
+        let namespaces = Api::all_with(self.client.clone(), &resource("", "v1", "Namespace", "namespaces"));
+        let found = self.get(namespaces, namespace, |object| {
+            let level = object["metadata"]["labels"][crds::keys::ISOLATION_LABEL].as_str();
+            Ok(level.is_some_and(|level| level != "privileged"))
+        });
+        Ok(found.await.map_err(|error| KubeError::new("get the namespace", error))?.unwrap_or(true))
+    }
+
     async fn get<T>(
         &self,
         api: Api<DynamicObject>,

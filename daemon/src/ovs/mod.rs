@@ -100,7 +100,15 @@ impl Ovs {
         let mut options = Options::new(endpoints, "Open_vSwitch")
             .table(
                 "Open_vSwitch",
-                ["external_ids", "other_config", "bridges", "ovs_version", "next_cfg", "cur_cfg"],
+                [
+                    "external_ids",
+                    "other_config",
+                    "bridges",
+                    "ovs_version",
+                    "next_cfg",
+                    "cur_cfg",
+                    "dpdk_initialized",
+                ],
             )
             .table(
                 "Bridge",

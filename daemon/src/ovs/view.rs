@@ -83,6 +83,11 @@ impl Interface {
             && self.external_id("pod_namespace").is_some()
     }
 
+    /// One of its `options`.
+    pub(crate) fn option(&self, key: &str) -> Option<&str> {
+        self.0.map_get("options", key)
+    }
+
     fn optional(&self, column: &str) -> Option<&str> {
         self.0.get(column).and_then(Value::single).and_then(ovsdb::Atom::as_str)
     }
@@ -192,6 +197,11 @@ impl View {
     pub fn is_userspace(&self) -> bool {
         self.bridge(super::BR_INT).and_then(|row| row.str("datapath_type")) == Some("netdev")
             || self.root_external_id("ovn-bridge-datapath-type") == Some("netdev")
+    }
+
+    /// Whether ovs-vswitchd has started DPDK.
+    pub(crate) fn has_dpdk(&self) -> bool {
+        self.root().and_then(|root| root.bool("dpdk_initialized")) == Some(true)
     }
 
     /// All ports.

@@ -181,6 +181,8 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
     plugger.lookup = Some(PodLookup::new(kube.clone()));
     plugger.detect_conflicts = flags.enable_arp_detect_ip_conflict;
     plugger.probe_proxy = flags.enable_tproxy.then(|| flags.clone());
+    plugger.vhost =
+        Some(crate::pod::plug::vhost::Folders::new(&flags.kubelet_dir, &daemons::ovs_folder(&flags)));
     let plugger = Arc::new(plugger);
     let (applied_sender, host_applied) = watch::channel(false);
     let (daemons_sender, daemons) = watch::channel(daemons::Daemons::default());

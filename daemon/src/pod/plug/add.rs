@@ -13,7 +13,7 @@ use super::desired::{DesiredInterface, NicKind};
 use super::error::{PlugError, Stage};
 use super::target::{Target, physical_network};
 use super::waits::unwanted;
-use super::{ATTACHED, Plugger, names};
+use super::{ATTACHED, Plugger, names, vhost, virtual_function};
 use crate::host::netlink::Link;
 use crate::host::sys::Namespace;
 use crate::kube::{EventType, ObjectRef};
@@ -85,6 +85,14 @@ impl Plugger {
                 let message =
                     format!("subnet={} ip={} mac={}", wanted.subnet, ips.join(","), response.mac_address);
                 self.recorder.record(pod.clone(), EventType::Normal, "PodNetworkConfigured", message);
+                if virtual_function::is_requested(request) {
+                    let message = format!(
+                        "interface {} is a virtual function, whose traffic bypasses OVN: network policies, security \
+                         groups and Services do not apply to it",
+                        wanted.if_name
+                    );
+                    self.recorder.record(pod.clone(), EventType::Warning, "PodNetworkUnfiltered", message);
+                }
                 if !wanted.bad_routes.is_empty() {
                     let message = format!(
                         "ignoring routes without a valid destination CIDR or gateway IP: {}; correct the \
@@ -151,6 +159,9 @@ impl Plugger {
         let subnet = self.wait_subnet(&wanted.subnet, deadline).await?;
         let routes_wanted = wanted.routes.clone();
         if !wanted.is_ovn {
+            if virtual_function::is_requested(request) {
+                self.plug_function(request, &mut wanted, &subnet).await?;
+            }
             self.delegate(request, &wanted).await?;
             return Ok((answer(&wanted, "", 0, api_routes(&routes_wanted)), wanted));
         }
@@ -169,6 +180,9 @@ impl Plugger {
         let mut target =
             Target::new(request, &wanted, &subnet, &network, node.as_deref(), self.detect_conflicts)?;
         target.has_its_gateways()?;
+        if let Some(socket) = vhost::Socket::of(request)? {
+            return Ok((self.plug_vhost(&mut target, &socket).await?, wanted));
+        }
         let namespace = self.open_namespace(request)?;
         target.namespace = namespace.identity();
         target.attached = match &existing {
@@ -238,6 +252,19 @@ impl Plugger {
         let container = Container::enter(&namespace, &wanted.if_name, false).await?;
         for ipv6 in families {
             container.delete_default_routes(ipv6).await?;
+        }
+        Ok(())
+    }
+
+    /// Refuses a type of interface that needs trust in the pod, if its namespace is restricted or cannot be read.
+    pub(super) async fn refuse_restricted(&self, request: &CniRequest, what: &str) -> Result<(), PlugError> {
+        let namespace = &request.pod_namespace;
+        let lookup = self.lookup.as_ref().ok_or_else(|| failed(format!("{what} need the API server")))?;
+        if lookup.is_restricted(namespace).await.map_err(failed)? {
+            let message = format!("namespace {namespace} is restricted, so its pods cannot use {what}");
+            return Err(PlugError::new(Stage::ValidateRequest, message)
+                .code(7)
+                .remedy("remove this network from the pod, or run the pod in another namespace"));
         }
         Ok(())
     }

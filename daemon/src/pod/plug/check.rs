@@ -7,7 +7,7 @@ use cni::api::{CheckRequest, CniRequest, ExpectedState, PLUGIN_TYPE, Route as Ap
 
 use super::del::ports_of_call;
 use super::error::{PlugError, Stage};
-use super::{Plugger, names};
+use super::{Plugger, names, vhost};
 use crate::host::netlink::{Link, Netlink, Route};
 use crate::host::sys::Namespace;
 use crate::ovs::{Interface, View};
@@ -61,6 +61,9 @@ impl Plugger {
         self.wait_installed(port.name(), self.patience.installed)
             .await
             .map_err(|error| missing(error.message))?;
+        if port.kind() == vhost::KIND {
+            return Ok(());
+        }
         let namespace =
             Namespace::open(Path::new(&request.net_ns)).map_err(|error| refused(error).code(8))?;
         let inside = Netlink::in_namespace(&namespace).await.map_err(refused)?;

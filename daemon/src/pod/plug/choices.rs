@@ -7,7 +7,7 @@ use ipnet::IpNet;
 
 use super::desired::DesiredInterface;
 use super::error::{PlugError, Stage};
-use super::names;
+use super::{names, vhost};
 
 /// Validates the request fields that become names and paths.
 pub(super) fn validate(request: &CniRequest) -> Result<(), PlugError> {
@@ -28,26 +28,16 @@ pub(super) fn validate(request: &CniRequest) -> Result<(), PlugError> {
         return invalid("if_name is not a valid interface name");
     }
     let managed = request.cni_type == PLUGIN_TYPE || request.cni_type.is_empty();
-    match hardware(request) {
-        // Hardware fields are fine if another plugin creates the interface.
-        Some(what) if managed => Err(PlugError::new(
-            Stage::ValidateRequest,
-            format!("{what} are not supported by this version of Weir"),
-        )
-        .code(7)
-        .remedy("use a plain interface: remove deviceID, vf_driver and vhost_user_socket_volume_name from the network configuration")),
-        _ => Ok(()),
+    if !managed {
+        return Ok(());
     }
-}
-
-/// The unsupported device type that a request asks for, if any.
-fn hardware(request: &CniRequest) -> Option<&'static str> {
     if !request.device_id.is_empty() || !request.vf_driver.is_empty() {
-        return Some("SR-IOV virtual functions (deviceID, vf_driver)");
+        let message = "hardware offload of SR-IOV virtual functions (deviceID, vf_driver) is not supported";
+        return Err(PlugError::new(Stage::ValidateRequest, message).code(7).remedy(
+            "remove deviceID and vf_driver, or use the plugin sriov or host-device with kube-ovn as its IPAM",
+        ));
     }
-    let vhost = !request.vhost_user_socket_volume_name.is_empty()
-        || !request.vhost_user_socket_consumption.is_empty();
-    vhost.then_some("DPDK and vhost-user ports (vhost_user_socket_volume_name)")
+    vhost::Socket::of(request).map(drop)
 }
 
 /// As the CNI specification defines it.
@@ -135,13 +125,11 @@ mod tests {
 
     /// The fields are parsed, but rejected if Weir would have to create such a device.
     #[test]
-    fn hardware_devices_are_rejected_with_a_remedy() {
+    fn hardware_offload_is_rejected_with_a_remedy() {
         validate(&plain()).unwrap();
         let requests = [
             CniRequest { device_id: "0000:01:00.2".into(), ..plain() },
             CniRequest { vf_driver: "vfio-pci".into(), ..plain() },
-            CniRequest { vhost_user_socket_volume_name: "sockets".into(), ..plain() },
-            CniRequest { vhost_user_socket_consumption: "kubevirt".into(), ..plain() },
         ];
         for request in requests {
             let error = validate(&request).unwrap_err();

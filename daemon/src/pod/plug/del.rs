@@ -38,6 +38,7 @@ impl Plugger {
                 ports
             })
             .await;
+        let result = result.and(self.unplug_function(request).await);
         let had = had.into_inner();
         delete_inside(request, &ports).await;
         let key = PodView::key(&request.pod_namespace, &request.pod_name);
@@ -94,6 +95,7 @@ impl Plugger {
             result = result.and(deleted);
         }
         tracing::debug!(phase = "unlink", took_ms = took(begin));
+        self.remove_vhost_folders().await;
         crate::base::failpoint::done("unplug").await;
         (ports, result)
     }

@@ -9,7 +9,7 @@ use cni::api::{CniRequest, PLUGIN_TYPE, Route as ApiRoute};
 use ipnet::IpNet;
 
 use super::error::{PlugError, Stage};
-use super::names;
+use super::{names, vhost};
 use crate::host::netlink::Mac;
 pub use crate::kube::is_ovn_provider;
 use crate::kube::{PodView, SubnetView};
@@ -244,8 +244,8 @@ fn read(request: &CniRequest, pod: &PodView, as_before: Option<PortQos>) -> Resu
     let nic = match get("pod_nic_type") {
         Some("internal-port") => NicKind::Internal,
         None | Some("veth-pair" | "veth_pair") => NicKind::Veth,
-        // SR-IOV and vhost-user are selected by request fields, which are rejected. The annotation alone yields a
-        // veth pair.
+        Some("dpdk-port") if matches!(vhost::Socket::of(request), Ok(Some(_))) => NicKind::Veth,
+        // The request selects SR-IOV and vhost-user. The annotation alone yields a veth pair.
         Some(_) => {
             unsupported.push(crds::keys::pod_key(provider, "pod_nic_type"));
             NicKind::Veth

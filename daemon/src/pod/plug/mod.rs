@@ -33,6 +33,8 @@ mod repair;
 pub mod replug;
 pub(crate) mod sandbox;
 mod target;
+pub(crate) mod vhost;
+mod virtual_function;
 mod waits;
 
 use std::net::IpAddr;
@@ -154,6 +156,10 @@ pub struct Plugger {
     pub at_once: tokio::sync::Semaphore,
     /// The daemon's flags, if the probe proxy is on.
     pub(crate) probe_proxy: Option<Arc<Flags>>,
+    /// The directories of vhost-user sockets.
+    pub(crate) vhost: Option<vhost::Folders>,
+    /// Held while virtual functions and their records change.
+    functions: tokio::sync::Mutex<()>,
     /// Deletes links.
     pub(crate) reaper: reaper::Reaper,
     /// One call per container.
@@ -208,6 +214,8 @@ impl Plugger {
             prepared: prepared::Prepared::default(),
             at_once: tokio::sync::Semaphore::new(AT_ONCE),
             probe_proxy: None,
+            vhost: None,
+            functions: tokio::sync::Mutex::default(),
             reaper: reaper::Reaper::default(),
             locks,
             limits: crate::pod::qos::QosStatus::default(),

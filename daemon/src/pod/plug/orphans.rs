@@ -16,7 +16,7 @@ use super::names::is_host_end;
 use super::origin::request_of;
 use super::replug::superseded;
 use super::sandbox::{self, may_stand};
-use super::{CONTAINER_ID, POD_UID, Plugger, journal};
+use super::{CONTAINER_ID, POD_UID, Plugger, journal, vhost};
 use crate::base::changes::Changes;
 use crate::host::netlink::Change;
 use crate::kube::{PodView, Projection, Snapshot};
@@ -52,7 +52,7 @@ struct Seen {
 /// Classifies one interface. Keeps everything until the pod list is synced.
 fn verdict(interface: &Interface, pods: &Snapshot<PodView>, seen: Seen) -> Verdict {
     match interface.kind() {
-        "" | "internal" if interface.is_pod_port() && pods.synced => {}
+        "" | "internal" | vhost::KIND if interface.is_pod_port() && pods.synced => {}
         _ => return Verdict::Keep,
     }
     let key = PodView::key(
@@ -67,6 +67,8 @@ fn verdict(interface: &Interface, pods: &Snapshot<PodView>, seen: Seen) -> Verdi
         !seen.superseded && request_of(interface).is_some() && pod.is_some_and(|pod| pod.may_serve());
     let gone = match interface.kind() {
         "internal" => !seen.namespace,
+        // It has neither a link nor a namespace. A newer sandbox takes its logical port.
+        vhost::KIND => interface.external_id("iface-id").is_none(),
         _ => !(seen.link || seen.namespace && repaired),
     };
     match pod {
@@ -130,6 +132,8 @@ impl Plugger {
             drop(lock);
         }
         self.clean_journal(&view).await;
+        self.remove_vhost_folders().await;
+        self.restore_lost_functions().await;
         self.metrics.lost_interfaces(removed.len() as u64);
         let remain = !found.is_empty();
         suspects.0 = found;
@@ -277,7 +281,11 @@ mod tests {
         }
         assert_eq!(verdict_for("internal", &alive, false, true), Verdict::Keep, "its device is in the pod");
         assert_eq!(verdict_for("internal", &alive, false, false), Verdict::LinkGone);
-        for kind in ["geneve", "patch", "dpdkvhostuserclient"] {
+        let vhost = interface(vhost::KIND, true, &[("iface-id", "a.web")]);
+        assert_eq!(verdict(&vhost, &alive, seen(false, false)), Verdict::Keep);
+        assert_eq!(verdict(&vhost, &gone, seen(false, false)), Verdict::PodGone);
+        assert_eq!(verdict_for(vhost::KIND, &alive, false, false), Verdict::LinkGone, "it is superseded");
+        for kind in ["geneve", "patch"] {
             assert_eq!(verdict_for(kind, &gone, false, false), Verdict::Keep, "{kind}");
         }
         let others = interface("", false, &[]);
