@@ -6,7 +6,7 @@ case "$*" in
 *"--selector app=kube-ovn-controller"*) printf 'kube-ovn-controller-a kube-ovn-controller-b' ;;
 *ovn-nb-leader=true*) printf 'ovn-central-x' ;;
 *ovn-sb-leader=true*) printf 'ovn-central-y' ;;
-*"--selector app=ovs"*spec.nodeName=n1*) printf 'ovs-ovn-n1' ;;
+*"--selector app in (ovs,ovs-dpdk)"*spec.nodeName=n1*) printf 'ovs-ovn-n1' ;;
 *"--selector app=kube-ovn-cni"*spec.nodeName=n1*) printf 'kube-ovn-cni-n1' ;;
 *spec.nodeName=*) ;;
 *) echo "unexpected: $*" >&2; exit 1 ;;

@@ -84,7 +84,10 @@ fn a_node_without_a_switch_is_named() {
     let output = weir("vsctl n9 show");
     assert_eq!(output.status.code(), Some(1));
     let error = text(&output.stderr);
-    assert!(error.contains("app=ovs") && error.contains("n9") && error.contains("kube-system"), "{error}");
+    assert!(
+        error.contains("app in (ovs,ovs-dpdk)") && error.contains("n9") && error.contains("kube-system"),
+        "{error}"
+    );
 }
 
 #[test]

@@ -3,7 +3,7 @@
 image:
   repository: docker.io/weir/weir
   # Leave it empty if the repository already ends in a tag or digest.
-  tag: v0.2.0
+  tag: v0.3.0
   pullPolicy: IfNotPresent
   # Names of Secrets in the release's namespace.
   pullSecrets: []
@@ -154,6 +154,21 @@ ovs:
     - {operator: Exists}
   extraEnv: []
 
+# DaemonSet ovs-ovn-dpdk, which replaces ovs-ovn on the nodes with the label ovn.kubernetes.io/ovs_dp_type=userspace.
+dpdk:
+  enabled: false
+  # Empty selects Weir's image with -dpdk after its tag.
+  image: ""
+  # KEY=VALUE entries of Open vSwitch's other_config. A node's config.cfg overrides them.
+  config:
+    - dpdk-socket-mem=1024
+  # The nodes' directory with config.cfg and ovs-dpdk-config.
+  configPath: /opt/ovs-config
+  # Mounts the huge pages that `resources` asks for.
+  hugepages: true
+  # null asks for one CPU, 500 MiB of memory, and 1 GiB in pages of 2 MiB.
+  resources: null
+
 # Deployment kube-ovn-controller.
 controller:
   # Enforce AdminNetworkPolicy, BaselineAdminNetworkPolicy and ClusterNetworkPolicy. Their CRDs are not included.
@@ -275,7 +290,7 @@ monitoring:
   pingerArgs: []
   resources:
     requests: {cpu: 10m, memory: 30Mi}
-  # Create a ServiceMonitor and a PrometheusRule with these labels. Needs the Prometheus Operator's CRDs.
+  # Create a ServiceMonitor, a PodMonitor and a PrometheusRule with these labels. Needs the Prometheus Operator's CRDs.
   prometheusOperator: false
   labels: {}
   # A Secret whose key `token` the ServiceMonitor sends over TLS. With restricted namespaces, only a token that may get

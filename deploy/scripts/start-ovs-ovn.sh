@@ -8,12 +8,14 @@
 #   OVN_NODE_CERTIFICATES   true: instead with the certificate that kube-ovn-daemon obtains
 #   OVS_DATAPATH_TYPE   system (the kernel's) or netdev (userspace)
 #   TUNNEL_TYPE         geneve, vxlan or stt (removed in OVN 25.09)
+#   DPDK                true: starts DPDK, with DPDK_CONFIG and DPDK_TUNNEL_BRIDGE; see dpdk.sh
 #   HW_OFFLOAD          true or false: sets other_config:hw-offload; unset leaves it alone
 #   OVN_WAIT_BEFORE_CLEAR   milliseconds that restored flows serve while ovn-controller computes its own
 set -eu
 cd "$(dirname "$0")"
 . ./supervise.sh
 . ./bridges.sh
+. ./dpdk.sh
 . ./flows.sh
 . ./southbound.sh
 . ./watchdog.sh
@@ -65,6 +67,8 @@ set_up() {
     true | false) $vsctl set Open_vSwitch . other_config:hw-offload="$HW_OFFLOAD" ;;
     *) say "HW_OFFLOAD=$HW_OFFLOAD is ignored: it must be true or false" ;;
     esac
+    forget_dpdk_settings
+    [ "${DPDK:-}" != true ] || configure_dpdk
     links=/sys/class/net
     free_nics
     # Create br-int here: ovn-controller would wait for an encapsulation address, and the daemon adds ovn0
@@ -105,6 +109,7 @@ separate_oom_kills() {
 
 periodically() {
     separate_oom_kills
+    [ "${DPDK:-}" != true ] || keep_tunnel_address
     set_remote
     accept_new_cluster
 }

@@ -59,7 +59,7 @@ impl Cluster {
 
     /// The container that runs Open vSwitch on a node.
     pub(crate) fn ovs(&self, node: &str) -> Result<Container> {
-        Ok(Container { pod: self.pod("app=ovs", Some(node))?, container: "openvswitch" })
+        Ok(Container { pod: self.pod(super::workloads::SWITCH_PODS, Some(node))?, container: "openvswitch" })
     }
 
     /// The daemon's container on a node. It has the node's network and can enter that of pods.

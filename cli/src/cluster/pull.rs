@@ -7,7 +7,7 @@ use kube::Resource;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use serde_json::{Value, json};
 
-use super::workloads::{Name, OVS};
+use super::workloads::{Name, OVS, OVS_DPDK, SWITCH_PODS};
 use super::{Connection, unless_gone};
 
 pub(crate) const PULL: Name = Name { name: "weir-pull", ..OVS };
@@ -17,10 +17,16 @@ pub(crate) async fn start(connection: &Connection<'_>) -> Result<bool> {
     let api = connection.api::<DaemonSet>();
     let ovs = api.get(OVS.name).await?;
     let template = ovs.spec.clone().and_then(|spec| spec.template.spec).unwrap_or_default();
+    let dpdk = api.get_opt(OVS_DPDK.name).await?.and_then(|set| set.spec?.template.spec);
     let image = |pod: &PodSpec| pod.containers.first().and_then(|container| container.image.clone());
-    let pods = connection.api::<Pod>().list(&ListParams::default().labels("app=ovs")).await?;
-    if pods.iter().flat_map(|pod| &pod.spec).all(|pod| image(pod) == image(&template)) {
+    let wanted: Vec<_> = dpdk.iter().chain([&template]).map(image).collect();
+    let pods = connection.api::<Pod>().list(&ListParams::default().labels(SWITCH_PODS)).await?;
+    if pods.iter().flat_map(|pod| &pod.spec).all(|pod| wanted.contains(&image(pod))) {
         return Ok(false);
+    }
+    let mut pod = idle_pod(&json!(template), PULL.name);
+    if let Some(dpdk) = dpdk {
+        pull_also(&mut pod, &json!(dpdk));
     }
     let set = json!({
         "apiVersion": "apps/v1",
@@ -29,7 +35,7 @@ pub(crate) async fn start(connection: &Connection<'_>) -> Result<bool> {
         "spec": {
             "selector": {"matchLabels": {"app": PULL.name}},
             "updateStrategy": {"rollingUpdate": {"maxUnavailable": "100%"}},
-            "template": {"metadata": {"labels": {"app": PULL.name}}, "spec": idle_pod(&json!(template), PULL.name)},
+            "template": {"metadata": {"labels": {"app": PULL.name}}, "spec": pod},
         },
     });
     let applied = api.patch(PULL.name, &PatchParams::apply("weir").force(), &Patch::Apply(set)).await;
@@ -64,4 +70,9 @@ pub(crate) fn idle_pod(model: &Value, name: &str) -> Value {
         }
     }
     spec
+}
+
+/// Gives an idle pod a second container, with the image of the pod `model`.
+pub(crate) fn pull_also(pod: &mut Value, model: &Value) {
+    pod["containers"] = json!([pod["containers"][0], idle_pod(model, "second-image")["containers"][0]]);
 }

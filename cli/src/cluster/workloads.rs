@@ -11,14 +11,27 @@ pub(crate) struct Name {
 
 pub(crate) const CENTRAL: Name = Name { name: "ovn-central", is_daemon_set: false };
 pub(crate) const OVS: Name = Name { name: "ovs-ovn", is_daemon_set: true };
+/// It replaces [`OVS`] on DPDK nodes, and exists only with the chart value `dpdk.enabled`.
+pub(crate) const OVS_DPDK: Name = Name { name: "ovs-ovn-dpdk", is_daemon_set: true };
 pub(crate) const CONTROLLER: Name = Name { name: "kube-ovn-controller", is_daemon_set: false };
 pub(crate) const DAEMON: Name = Name { name: "kube-ovn-cni", is_daemon_set: true };
 pub(crate) const IPSEC: Name = Name { name: "ovn-ipsec", is_daemon_set: true };
 
+/// Selects the pods of both DaemonSets that run Open vSwitch.
+pub(crate) const SWITCH_PODS: &str = "app in (ovs,ovs-dpdk)";
+
 impl Name {
+    pub(crate) fn is_switch(self) -> bool {
+        self == OVS || self == OVS_DPDK
+    }
+
     /// The `app` label of its pods.
     pub(crate) fn app(self) -> &'static str {
-        if self == OVS { "ovs" } else { self.name }
+        match self {
+            OVS => "ovs",
+            OVS_DPDK => "ovs-dpdk",
+            _ => self.name,
+        }
     }
 }
 

@@ -8,6 +8,7 @@ use anyhow::{Context, Result};
 use clap::ValueEnum;
 use serde_json::Value;
 
+use crate::cluster::workloads::{OVS, SWITCH_PODS};
 use crate::cluster::{Cluster, Container, PodExt};
 use crate::util::output::print;
 
@@ -111,7 +112,8 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
         written.with_context(|| format!("failed to write {}", path.display()))
     };
     for (_, app, container, logs, commands) in SOURCES.into_iter().filter(|source| wanted(source.0)) {
-        for pod in cluster.pods(&format!("app={app}"))? {
+        let selector = if app == OVS.app() { SWITCH_PODS.to_owned() } else { format!("app={app}") };
+        for pod in cluster.pods(&selector)? {
             let (node, container) = (pod.node_name(), Container::of(&pod, container));
             if node.is_empty() || !(options.node.is_empty() || options.node.iter().any(|it| it == node)) {
                 continue;
@@ -142,7 +144,7 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
     }
     if wanted(Part::KubeOvn) {
         let kinds: Vec<_> = crds::KINDS.iter().map(|kind| format!("{}.kubeovn.io", kind.plural)).collect();
-        let own = "--selector=app in (kube-ovn-controller,kube-ovn-cni,ovn-central,ovs)";
+        let own = "--selector=app in (kube-ovn-controller,kube-ovn-cni,ovn-central,ovs,ovs-dpdk)";
         for (name, kinds, flag) in [
             ("resources.json", kinds, "--all-namespaces"),
             ("nodes.json", vec!["nodes".into()], "--all-namespaces"),

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::recipient::Recipient;
 use crate::cluster::database::storage;
 use crate::cluster::wait::Wait;
-use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, Name, OVS};
+use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, Name, OVS, OVS_DPDK};
 use crate::cluster::{Cluster, EventExt, MetaExt, Object, PodExt, of_kind, resource};
 use crate::health::{Failing, Snapshot, Usage, ipsec, routing};
 use crate::util::json::{field, items};
@@ -103,14 +103,15 @@ fn run_verbose(cluster: &Cluster, recipient: &Recipient) -> Result<ExitCode> {
 
 fn summarize(cluster: &Cluster, recipient: &Recipient) -> Result<Summary> {
     let replicas = replicas(&cluster.list_any(&[resource::<Deployment>(), resource::<DaemonSet>()], &[])?);
-    let pods = cluster.pods("app in (ovn-central,ovs,kube-ovn-controller,kube-ovn-cni)")?;
+    let pods = cluster.pods("app in (ovn-central,ovs,ovs-dpdk,kube-ovn-controller,kube-ovn-cni)")?;
     let workloads = COMPONENTS.map(|component| replicas.iter().find(|it| it.workload == component.name));
     ensure!(
         workloads.iter().any(Option::is_some),
         "Weir is not installed in namespace {}",
         cluster.namespace()
     );
-    let components = COMPONENTS.iter().zip(workloads).map(|(name, workload)| {
+    let dpdk = replicas.iter().find(|it| it.workload == OVS_DPDK.name).map(|it| (&OVS_DPDK, Some(it)));
+    let components = COMPONENTS.iter().zip(workloads).chain(dpdk).map(|(name, workload)| {
         component(
             name.name,
             workload,

@@ -17,6 +17,7 @@ use serde_json::json;
 
 use crate::cluster::database::storage;
 use crate::cluster::wait::Wait;
+use crate::cluster::workloads::{OVS, SWITCH_PODS};
 use crate::cluster::{Cluster, Container, PodExt};
 use crate::util::output::print;
 
@@ -160,7 +161,8 @@ fn wait_until_mounted(cluster: &Cluster, files: &Files) -> Result<()> {
     let expected = format!("{}{}", files.cacert, files.cert);
     for (app, container) in USERS {
         // A change to a pod makes the kubelet update its volumes now, instead of within a minute or two.
-        let (selector, stamp) = (format!("app={app}"), jiff::Timestamp::now());
+        let selector = if app == OVS.app() { SWITCH_PODS.to_owned() } else { format!("app={app}") };
+        let stamp = jiff::Timestamp::now();
         let annotation = format!("ovn.kubernetes.io/tls-updated={stamp}");
         cluster.pipe(&["annotate", "--overwrite", "pods", "--selector", &selector, &annotation], b"")?;
         for pod in cluster.pods(&selector)? {

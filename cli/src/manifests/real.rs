@@ -72,6 +72,7 @@ fn by_name(objects: Vec<Value>) -> BTreeMap<String, Value> {
 #[case::volume(json!({"ovn": {"members": ["192.0.2.1", "192.0.2.2"], "volume": {"claimName": "a"}}, "monitoring": {"enabled": true}}))]
 #[case::external(json!({"ovn": {"members": [], "external": {"hosts": ["db.example", "fd00::1"], "sbPort": 30642}}}))]
 #[case::interconnection(json!({"interconnection": {"server": {"enabled": true, "tls": false}}}))]
+#[case::dpdk(json!({"dpdk": {"enabled": true, "config": ["a=1", "b=\"2 3\""]}, "hostPaths": {"ovsRun": "/run/ovs"}}))]
 #[case::relays(json!({"ovn": {"relays": 4}}))]
 #[case::speaker(json!({"speaker": {"enabled": true, "args": ["--cluster-as=1"], "passwordSecret": "bgp", "peerSecrets": ["a", "b"]}}))]
 #[case::settings(json!({

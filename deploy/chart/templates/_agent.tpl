@@ -23,9 +23,14 @@ plugin the agent's socket, by their paths on the host, so both must have the sam
 {{- end }}
 
 {{- define "weir.agentMounts" -}}
-- {name: ovs-run, mountPath: /run/openvswitch}
+{{- /* The volumes with vhost-user sockets are mounted there for Open vSwitch. */ -}}
+{{- $shared := "" }}{{ if include "weir.dpdk" . }}{{ $shared = ", mountPropagation: Bidirectional" }}{{ end -}}
+- {name: ovs-run, mountPath: /run/openvswitch{{ $shared }}}
 {{- if ne .Values.hostPaths.ovsRun "/run/openvswitch" }}
-- {name: ovs-run, mountPath: {{ quote .Values.hostPaths.ovsRun }}}
+- {name: ovs-run, mountPath: {{ quote .Values.hostPaths.ovsRun }}{{ $shared }}}
+{{- end }}
+{{- if include "weir.dpdk" . }}
+- {name: kubelet-pods, mountPath: {{ print .Values.hostPaths.kubelet "/pods" | quote }}, mountPropagation: HostToContainer}
 {{- end }}
 - {name: ovn-run, mountPath: /run/ovn}
 - {name: kube-ovn-run, mountPath: /run/kube-ovn}
@@ -45,6 +50,10 @@ plugin the agent's socket, by their paths on the host, so both must have the sam
 {{- define "weir.agentVolumes" -}}
 - name: ovs-run
   hostPath: {path: {{ quote .Values.hostPaths.ovsRun }}, type: DirectoryOrCreate}
+{{- if include "weir.dpdk" . }}
+- name: kubelet-pods
+  hostPath: {path: {{ print .Values.hostPaths.kubelet "/pods" | quote }}, type: Directory}
+{{- end }}
 - name: ovn-run
   hostPath: {path: {{ quote .Values.hostPaths.ovnRun }}, type: DirectoryOrCreate}
 - name: kube-ovn-run

@@ -163,3 +163,7 @@ imagePullSecrets:
 {{- define "weir.tenantNetworks" -}}
 {{- with .Values.tenantNetworks }}{{ if .enabled }}true{{ end }}{{ end -}}
 {{- end }}
+
+{{- define "weir.dpdk" -}}
+{{- with .Values.dpdk }}{{ if .enabled }}true{{ end }}{{ end -}}
+{{- end }}

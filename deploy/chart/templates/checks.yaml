@@ -44,6 +44,13 @@
     {{- fail "ipsec.enabled needs networking.tunnelType geneve or vxlan" }}
   {{- end }}
 {{- end }}
+{{- if include "weir.dpdk" . }}
+  {{- if or (include "weir.ipsec" .) $net.flowBasedTunnels }}
+    {{- fail "dpdk.enabled cannot be combined with ipsec.enabled or networking.flowBasedTunnels, which need the kernel's datapath" }}
+  {{- else if not (or .Values.dpdk.image .Values.image.tag) }}
+    {{- fail "dpdk.enabled needs dpdk.image if image.tag is empty" }}
+  {{- end }}
+{{- end }}
 {{- if $net.flowBasedTunnels }}
   {{- if include "weir.ipsec" . }}
     {{- fail "networking.flowBasedTunnels cannot be combined with ipsec.enabled: the tunnels would not be encrypted" }}

@@ -11,7 +11,7 @@ namespace:
   - {apiGroups: [""], resources: [pods], verbs: [list, create, delete, deletecollection]}
   - apiGroups: [apps]
     resources: [daemonsets, deployments]
-    resourceNames: [ovn-central, ovs-ovn, ovn-ipsec, kube-ovn-controller, kube-ovn-cni, kube-ovn-pinger]
+    resourceNames: [ovn-central, ovs-ovn, ovs-ovn-dpdk, ovn-ipsec, kube-ovn-controller, kube-ovn-cni, kube-ovn-pinger]
     verbs: [get, patch, delete]
   - {apiGroups: [apps], resources: [daemonsets], resourceNames: [weir-pull], verbs: [get, delete]}
   - apiGroups: [""]

@@ -13,7 +13,7 @@ namespace:
   - {apiGroups: [apps], resources: [controllerrevisions, replicasets], verbs: [list]}
   - apiGroups: [apps]
     resources: [daemonsets, deployments]
-    resourceNames: [ovn-central, ovs-ovn, kube-ovn-controller, kube-ovn-cni]
+    resourceNames: [ovn-central, ovs-ovn, ovs-ovn-dpdk, kube-ovn-controller, kube-ovn-cni]
     verbs: [get]
   - {apiGroups: [apps], resources: [daemonsets], resourceNames: [weir-pull], verbs: [get, create, patch, delete]}
   # Pauses and resumes its rollout.

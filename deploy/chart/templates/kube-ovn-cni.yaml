@@ -43,10 +43,11 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [servicecidrs]
     verbs: [get, list, watch]
-  # Flow records belong to a namespace's UID, and metrics hide names while a namespace is restricted.
+  # Flow records belong to a namespace's UID, and metrics hide names while a namespace is restricted. Its pods
+  # get no vhost-user ports or virtual functions.
   - apiGroups: [""]
     resources: [namespaces]
-    verbs: [list, watch]
+    verbs: [get, list, watch]
   # For UDP flows and the kube-proxy replacement.
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]

@@ -238,7 +238,7 @@ spec:
             - {name: OVN_DB_IPS, value: {{ join "," .Values.ovn.members | quote }}}
             {{- end }}
             - {name: ENABLE_SSL, value: {{ quote .Values.tls.enabled }}}
-            - {name: OVS_DATAPATH_TYPE, value: {{ .Values.networking.datapath }}}
+            - {name: OVS_DATAPATH_TYPE, value: {{ if include "weir.dpdk" . }}netdev{{ else }}{{ .Values.networking.datapath }}{{ end }}}
             {{- with .Values.networking.mtu }}
             - {name: OVERLAY_MTU, value: "{{ . }}"}
             {{- end }}

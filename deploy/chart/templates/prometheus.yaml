@@ -22,6 +22,20 @@ spec:
       {{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: weir-egress-gateways
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{ toJson .Values.monitoring.labels }}
+spec:
+  namespaceSelector: {any: true}
+  selector:
+    matchLabels: {app: vpc-egress-gateway}
+  podMetricsEndpoints:
+    # Only gateways with `observability` have this port.
+    - {port: metrics, interval: 15s}
+---
+apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: weir

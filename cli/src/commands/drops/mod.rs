@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::Pod;
 
+use crate::cluster::workloads::SWITCH_PODS;
 use crate::cluster::{Cluster, MetaExt, Object, PodExt};
 use crate::util::output::{self, Format};
 use denial::Denial;
@@ -78,7 +79,7 @@ fn read_logs(
     options: &Options,
     mut found: impl FnMut(&str, &Entry<'_>) -> Result<()>,
 ) -> Result<()> {
-    let pods = cluster.pods("app=ovs")?;
+    let pods = cluster.pods(SWITCH_PODS)?;
     ensure!(!pods.is_empty(), "namespace {} has no ovs-ovn pod", cluster.namespace());
     let prefix = |pod: &Pod| format!("[pod/{}/openvswitch]", pod.metadata.name());
     let nodes: HashMap<_, _> = pods.iter().map(|pod| (prefix(pod), pod.node_name())).collect();
@@ -88,7 +89,7 @@ fn read_logs(
     match &options.node {
         Some(node) => logs.arg(cluster.ovs(node)?.pod),
         // A node that is down must not hide the others.
-        None => logs.args(["--selector=app=ovs", "--ignore-errors"]),
+        None => logs.args(["--selector", SWITCH_PODS, "--ignore-errors"]),
     };
     logs.args(options.since.iter().map(|since| format!("--since={since}")));
     logs.arg(if options.no_follow || options.since.is_some() { "--tail=-1" } else { "--tail=0" });

@@ -83,15 +83,8 @@ const COMPONENTS: [&str; 3] = ["kube-ovn-speaker", IC_SERVER, "ovn-controller-vt
 const IC_SERVER: &str = "ovn-ic-server";
 
 /// Fields of served kinds that have no effect.
-const FIELDS: [(&str, &str, &str); 7] = [
-    ("Vip", "attachSubnets", "/spec/attachSubnets/0"),
-    ("Vpc", "bfdPort", "/spec/bfdPort/enabled"),
-    ("VpcNatGateway", "bfd", "/spec/bfd/enabled"),
-    ("VpcEgressGateway", "bfd", "/spec/bfd/enabled"),
-    ("VpcEgressGateway", "observability", "/spec/observability/interfaceMetrics/enabled"),
-    ("VpcEgressGateway", "observability", "/spec/observability/conntrack/metrics/enabled"),
-    ("VpcEgressGateway", "observability", "/spec/observability/conntrack/log/enabled"),
-];
+const FIELDS: [(&str, &str, &str); 1] =
+    [("VpcEgressGateway", "observability", "/spec/observability/serviceMonitor/labels")];
 
 /// Kinds whose pods the controller replaces with its own.
 const RESTARTED: [&str; 3] = ["VpcDns", "VpcEgressGateway", "VpcNatGateway"];
@@ -107,6 +100,13 @@ const MANAGERS: [&str; 5] = [
 
 pub(super) fn components(found: &Installation) -> impl Iterator<Item = &Value> {
     found.objects.iter().filter(|object| is_workload(object) && COMPONENTS.contains(&name(object)))
+}
+
+/// Gateways need no `bfdPort`, but a route may use a session that someone made on it.
+fn has_bfd_routes(vpc: &Value) -> bool {
+    let spec = &vpc["spec"];
+    let has_session = |route: &Value| route["bfdId"].as_str().is_some_and(|id| !id.is_empty());
+    spec["bfdPort"]["enabled"] == true && items(&spec["staticRoutes"]).iter().any(has_session)
 }
 
 pub(super) fn unsupported(found: &Installation) -> Vec<Unsupported> {
@@ -129,6 +129,13 @@ pub(super) fn unsupported(found: &Installation) -> Vec<Unsupported> {
                 qualified,
             );
         }
+        if kind(object) == "Vpc" && has_bfd_routes(object) {
+            add(
+                "bfdPort",
+                "its static routes with a bfdId lose their sessions, which stock OVN does not run",
+                id(object),
+            );
+        }
         for (_, field, pointer) in FIELDS.iter().filter(|(owner, ..)| *owner == kind(object)) {
             if object.pointer(pointer).is_some_and(|value| *value != false && value != "") {
                 add(field, FEATURE, id(object));
@@ -142,7 +149,7 @@ pub(super) fn unsupported(found: &Installation) -> Vec<Unsupported> {
         }
     }
     if env(&found.ovs, "HW_OFFLOAD") == Some("true") {
-        add("hardware-offload", "not served: new pods get no SR-IOV ports", id(&found.ovs));
+        add("hardware-offload", "not served: new pods get no offloaded ports", id(&found.ovs));
     }
     for component in components(found).filter(|it| name(it) != IC_SERVER) {
         add(name(component), "keeps running, but may lack permissions or depend on Kube-OVN", id(component));
@@ -259,15 +266,13 @@ pub(super) fn manifest_problems(found: &Installation, derived: &Value, values: &
             problems.push(format!("ovn-central sets {variable}, but Weir always uses port {port}"));
         }
     }
-    if find(&found.objects, "DaemonSet/ovs-ovn-dpdk").is_some() {
-        problems.push("DaemonSet/ovs-ovn-dpdk exists, but Weir does not support DPDK".to_owned());
-    }
     // Both sides of the switch must find the same data and reach the same servers. Weir's pinger has the
     // name of the one that is removed.
     for pointer in [
         "/ovn/members",
         "/tls/enabled",
         "/ipsec/enabled",
+        "/dpdk/enabled",
         "/networking/secondary",
         "/hostPaths/ovnData",
         "/hostPaths/ovsData",

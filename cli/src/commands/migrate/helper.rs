@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 
 use super::api::Api;
 use super::chain;
-use super::installation::{AGENT, CENTRAL, OVS};
+use super::installation::{AGENT, CENTRAL, OVS, OVS_DPDK};
 use super::object::{abridged, describe, is_ready, name, node_of, pod_spec, volume};
 use super::plan::Plan;
-use crate::cluster::pull::idle_pod;
+use crate::cluster::pull::{idle_pod, pull_also};
 use crate::cluster::wait::Progress;
 
 pub(super) const NAME: &str = "weir-migrate";
@@ -38,6 +38,9 @@ pub(super) fn daemon_set(plan: &Plan, folder: &str) -> Result<Value> {
     spec["containers"][0]["securityContext"] = json!({"privileged": true, "runAsUser": 0});
     spec["containers"][0]["volumeMounts"] = json!(mounts);
     spec["volumes"] = json!(volumes);
+    if let Ok(dpdk) = plan.new_object(OVS_DPDK) {
+        pull_also(&mut spec, pod_spec(dpdk));
+    }
     Ok(json!({
         "apiVersion": "apps/v1",
         "kind": "DaemonSet",

@@ -13,6 +13,7 @@ use super::object::{app, container, env, find, is_ready, items, kind, name, pod_
 pub(super) const CENTRAL: &str = "Deployment/ovn-central";
 pub(super) const CONTROLLER: &str = "Deployment/kube-ovn-controller";
 pub(super) const OVS: &str = "DaemonSet/ovs-ovn";
+pub(super) const OVS_DPDK: &str = "DaemonSet/ovs-ovn-dpdk";
 pub(super) const AGENT: &str = "DaemonSet/kube-ovn-cni";
 pub(super) const LEASE: &str = "Lease/kube-ovn-controller";
 

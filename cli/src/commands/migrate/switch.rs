@@ -12,7 +12,7 @@ use super::backup::{Backup, RESOURCES, STATE, State};
 use super::chain::Chain;
 use super::database;
 use super::helper::{self, Helpers};
-use super::installation::{AGENT, CENTRAL, CONTROLLER, LEASE, OVS};
+use super::installation::{AGENT, CENTRAL, CONTROLLER, LEASE, OVS, OVS_DPDK};
 use super::object::{abridged, app, is_ready, is_workload, items, kind, name, same_program};
 use super::plan::Plan;
 use super::ports::Ports;
@@ -98,9 +98,10 @@ impl<'a> Switch<'a> {
                 // On each node it waits for Weir's agent, and so for the end of Kube-OVN's IKE daemon.
                 api.apply(&Vec::from_iter(plan.ipsec().cloned()))?;
                 let daemon_sets = [plan.new_object(OVS)?, plan.new_object(AGENT)?];
-                self.switch_nodes(daemon_sets, &self.helpers(&[])?, |pods, outdated| {
+                let daemon_sets = Vec::from_iter(daemon_sets.into_iter().chain(plan.new_object(OVS_DPDK)));
+                self.switch_nodes(&daemon_sets, &self.helpers(&[])?, |pods, outdated| {
                     let (switches, agents): (Vec<_>, Vec<_>) =
-                        outdated.iter().cloned().partition(|pod| app(pod) == "ovs");
+                        outdated.iter().cloned().partition(|pod| app(pod) != app(daemon_sets[1]));
                     switches.iter().for_each(|pod| self.save_flows(pod));
                     // The switch is slow to stop, and Weir's agent should not set the node up against it.
                     pods.delete(&switches)?;
@@ -157,7 +158,8 @@ impl<'a> Switch<'a> {
                 // Kube-OVN's agents run their own IKE daemons.
                 api.delete(&Vec::from_iter(plan.ipsec().cloned()))?;
                 let daemon_sets = [plan.old_object(OVS)?, plan.old_object(AGENT)?];
-                self.switch_nodes(daemon_sets, &helpers, |pods, outdated| {
+                let daemon_sets = Vec::from_iter(daemon_sets.into_iter().chain(plan.old_object(OVS_DPDK)));
+                self.switch_nodes(&daemon_sets, &helpers, |pods, outdated| {
                     helpers.run(pods.node, "prepare-switch")?;
                     pods.delete(outdated)?;
                     helpers.run(pods.node, "restore-node")?;
@@ -218,11 +220,11 @@ impl<'a> Switch<'a> {
     /// Replaces the DaemonSets, then has `stop` remove each node's outdated pods and waits for the new ones.
     fn switch_nodes(
         &self,
-        daemon_sets: [&Value; 2],
+        daemon_sets: &[&Value],
         helpers: &Helpers,
         stop: impl Fn(&NodePods, &[Value]) -> Result<()> + Sync,
     ) -> Result<()> {
-        daemon_sets.into_iter().try_for_each(|set| workloads::adopt_pods(self.api, set))?;
+        daemon_sets.iter().try_for_each(|set| workloads::adopt_pods(self.api, set))?;
         let nodes = helpers.nodes();
         let switch = |node| {
             let pods = NodePods { api: self.api, daemon_sets, node };
@@ -241,7 +243,7 @@ impl<'a> Switch<'a> {
             })?;
         }
         // Restores their update strategies.
-        self.api.apply(&daemon_sets.map(Value::clone))
+        self.api.apply(&Vec::from_iter(daemon_sets.iter().copied().cloned()))
     }
 
     /// Lets the new Open vSwitch forward before its `ovn-controller` has computed any flows.
@@ -260,7 +262,11 @@ impl<'a> Switch<'a> {
             return Ok(());
         }
         let ovs = self.plan.old_object(OVS)?;
-        for pod in self.api.pods(app(ovs))?.iter().filter(|pod| same_program(pod, ovs)) {
+        let mut pods = Vec::new();
+        for switch in [ovs].into_iter().chain(self.plan.old_object(OVS_DPDK)) {
+            pods.extend(self.api.pods(app(switch))?.into_iter().filter(|pod| same_program(pod, switch)));
+        }
+        for pod in &pods {
             let program = ["ovn-appctl", "--timeout=10", "-t", "ovn-controller", "sb-cluster-state-reset"];
             if let Err(error) = self.api.exec(name(pod), "openvswitch", &program) {
                 eprintln!("warning: failed to reset ovn-controller; delete its pod: {error:#}");

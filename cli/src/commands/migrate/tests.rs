@@ -6,7 +6,7 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::flags::Flags;
-use super::installation::{AGENT, CENTRAL, CONTROLLER, Installation, OVS};
+use super::installation::{AGENT, CENTRAL, CONTROLLER, Installation, OVS, OVS_DPDK};
 use super::object::{container, id, words};
 use super::plan::Plan;
 use super::steps::{STEPS, Step, Undo, undo};
@@ -167,7 +167,8 @@ fn unsupported_objects_are_named() {
     let mut found = installation(&[]);
     found.resources = vec![
         json!({"kind": "Subnet", "metadata": {"name": "a"}}),
-        json!({"kind": "Vpc", "metadata": {"name": "b"}, "spec": {"bfdPort": {"enabled": false}}}),
+        json!({"kind": "Vpc", "metadata": {"name": "b"}, "spec": {"bfdPort": {"enabled": true}}}),
+        json!({"kind": "Vpc", "metadata": {"name": "g"}, "spec": {"bfdPort": {"enabled": true}, "staticRoutes": [{"bfdId": "a"}]}}),
         json!({"kind": "Vip", "metadata": {"name": "c"}, "spec": {"attachSubnets": ["a"]}}),
         json!({"kind": "OfALaterRelease", "metadata": {"name": "d", "namespace": "x"}}),
         json!({"kind": "SecurityGroup", "metadata": {"name": "e"}}),
@@ -176,11 +177,31 @@ fn unsupported_objects_are_named() {
     let named: Vec<_> = checks::unsupported(&found).iter().map(|f| json!([f.name, f.objects])).collect();
     let expected = json!([
         ["OfALaterRelease", ["OfALaterRelease/x/d"]],
-        ["attachSubnets", ["Vip/c"]],
-        ["bfd", ["VpcNatGateway/f"]],
+        ["bfdPort", ["Vpc/g"]],
         ["gateway-restart", ["VpcNatGateway/f"]],
     ]);
     assert_eq!(json!(named), expected);
+}
+
+#[test]
+fn dpdk_nodes_get_weirs_daemon_set_with_their_settings() {
+    let mut found = installation(&[]);
+    let resources = json!({"limits": {"hugepages-1Gi": "1Gi", "memory": "1Gi"}});
+    let mounts = json!([{"name": "config", "mountPath": "/opt/ovs-config"}]);
+    found.objects.push(json!({
+        "kind": "DaemonSet",
+        "metadata": {"name": "ovs-ovn-dpdk"},
+        "spec": {"template": {"metadata": {"labels": {"app": "ovs-dpdk"}}, "spec": {
+            "containers": [{"resources": resources, "volumeMounts": mounts}],
+            "volumes": [{"name": "config", "hostPath": {"path": "/srv/ovs"}}],
+        }}},
+    }));
+    assert_eq!((problems(&found), unsupported(&found).len()), (String::new(), 0));
+    let plan = plan(&found);
+    let switch = plan.new_object(OVS_DPDK).unwrap();
+    assert_eq!(container(switch)["resources"], resources);
+    assert_eq!(super::object::host_path(switch, "/opt/ovs-config"), Some("/srv/ovs"));
+    assert_eq!(super::object::app(switch), super::object::app(plan.old_object(OVS_DPDK).unwrap()));
 }
 
 #[test]
@@ -208,7 +229,6 @@ fn bgp_and_interconnection_are_accepted() {
 #[rstest]
 #[case("@MEMBERS@", "192.0.2.1, 192.0.2.2, 192.0.2.3", "does not run on each of its members")]
 #[case("hostPath: {path: /etc/origin/ovn-data}", "persistentVolumeClaim: {claimName: a}", "hostPath")]
-#[case("{name: kube-ovn-pinger}", "{name: ovs-ovn-dpdk}", "DPDK")]
 #[case("OVN_NORTHD_N_THREADS", "NB_PORT", "sets NB_PORT")]
 fn unsuitable_installations_are_refused(#[case] from: &str, #[case] to: &str, #[case] problem: &str) {
     let problems = problems(&installation(&[(from, to)]));

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::dependents;
 use super::flags::Flags;
-use super::installation::Installation;
+use super::installation::{Installation, OVS_DPDK};
 use super::object::{container, env, find, host_path, items, pod_spec, text, volume};
 
 /// The agent's default `--cni-conf-name`.
@@ -118,6 +118,13 @@ pub(super) fn derive(found: &Installation) -> Result<Value> {
             "tolerations": pod_spec(&found.ovs)["tolerations"],
             "extraEnv": OVS_VARIABLES.into_iter().filter_map(variable).collect::<Vec<_>>(),
         },
+        "dpdk": find(&found.objects, OVS_DPDK).map(|switch| json!({
+            "enabled": true,
+            // The nodes' config.cfg has the settings.
+            "config": ["dpdk-init=true"],
+            "configPath": host_path(switch, "/opt/ovs-config"),
+            "resources": container(switch)["resources"],
+        })),
         "controller": {
             "tolerations": controller_tolerations(found),
             "extraArgs": controller.into_arguments(),

@@ -65,17 +65,23 @@ pub(super) fn adopt_pods(api: &Api, daemon_set: &Value) -> Result<()> {
     api.apply(&[on_delete(daemon_set)])
 }
 
+/// Open vSwitch, from one of its DaemonSets, and the agent.
+const PODS_PER_NODE: usize = 2;
+
 /// The pods of some DaemonSets on one node.
 pub(super) struct NodePods<'a> {
     pub(super) api: &'a Api<'a>,
-    pub(super) daemon_sets: [&'a Value; 2],
+    pub(super) daemon_sets: &'a [&'a Value],
     pub(super) node: &'a str,
 }
 
 impl NodePods<'_> {
     /// The pods that run their DaemonSet's program, and those that do not.
     pub(super) fn list(&self) -> Result<(Vec<Value>, Vec<Value>)> {
-        let labels = format!("--selector=app in ({})", self.daemon_sets.map(app).join(","));
+        let labels = format!(
+            "--selector=app in ({})",
+            Vec::from_iter(self.daemon_sets.iter().copied().map(app)).join(",")
+        );
         let pods = self.api.cluster.export(&[
             "pods",
             &labels,
@@ -94,9 +100,7 @@ impl NodePods<'_> {
     pub(super) fn wait_ready(&self) -> Result<()> {
         self.api.wait(&format!("node {}", self.node), || {
             let (current, outdated) = self.list()?;
-            if outdated.is_empty()
-                && current.iter().filter(|pod| is_ready(pod)).count() == self.daemon_sets.len()
-            {
+            if outdated.is_empty() && current.iter().filter(|pod| is_ready(pod)).count() == PODS_PER_NODE {
                 return Ok(Progress::Done(()));
             }
             let states: Vec<_> = current.iter().chain(&outdated).map(describe).collect();

@@ -16,7 +16,7 @@ use anyhow::{Result, bail, ensure};
 use k8s_openapi::api::apps::v1::DaemonSet;
 
 use self::workloads::{Installation, Templates};
-use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, IPSEC, Name, OVS};
+use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, IPSEC, Name, OVS, OVS_DPDK};
 use crate::cluster::{Cluster, Connection, NodeExt, Nodes};
 use crate::util::output::say;
 
@@ -141,6 +141,9 @@ async fn restore_nodes(
         );
     }
     installation.stop(OVS, options.force).await?;
+    if templates.has_dpdk {
+        installation.stop(OVS_DPDK, options.force).await?;
+    }
     installation.stop(CENTRAL, options.force).await?;
     if options.purge && (templates.ovs.is_none() || templates.central.is_none()) {
         say("the workloads are already gone, so delete the database files on the nodes yourself");

@@ -7,7 +7,7 @@ use kube::api::DeleteParams;
 
 use super::workloads::Installation;
 use crate::cluster::wait::{self, Progress};
-use crate::cluster::workloads::OVS;
+use crate::cluster::workloads::{OVS, OVS_DPDK};
 use crate::cluster::{pull, unless_gone};
 use crate::util::output::say;
 
@@ -30,16 +30,18 @@ pub(super) async fn has_failed(installation: &Installation<'_>) -> Result<bool> 
 pub(super) async fn keep_network(installation: &Installation<'_>) -> Result<()> {
     pull::stop(installation.connection).await?;
     let api = installation.connection.api::<DaemonSet>();
-    unless_gone(api.delete(OVS.name, &DeleteParams::orphan()).await)
-        .context("failed to orphan the pods of ovs-ovn")?;
-    // Until it is gone, Helm's own deletion would still reach the pods.
-    let check = async || {
-        Ok(api
-            .get_opt(OVS.name)
-            .await?
-            .map_or(Progress::Done(()), |_| Progress::pending("orphaning its pods".into())))
-    };
-    wait::until(OVS.name, installation.timeout, check).await?;
+    for name in [OVS.name, OVS_DPDK.name] {
+        unless_gone(api.delete(name, &DeleteParams::orphan()).await)
+            .with_context(|| format!("failed to orphan the pods of {name}"))?;
+        // Until it is gone, Helm's own deletion would still reach the pods.
+        let check = async || {
+            Ok(api
+                .get_opt(name)
+                .await?
+                .map_or(Progress::Done(()), |_| Progress::pending("orphaning its pods".into())))
+        };
+        wait::until(name, installation.timeout, check).await?;
+    }
     say(
         "the release had failed, so the nodes and databases stay as they are, and Open vSwitch keeps running; \
          to remove Weir from the nodes, install it again and run `weir uninstall`",

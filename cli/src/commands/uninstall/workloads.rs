@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::{is_reachable, nodes};
 use crate::cluster::wait::{self, Progress};
-use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, Name, OVS};
+use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, Name, OVS, OVS_DPDK, SWITCH_PODS};
 use crate::cluster::{Connection, PodExt, unless_gone};
 use crate::util::output::say;
 
@@ -29,6 +29,7 @@ pub(super) struct Templates {
     pub(super) daemon: Option<PodSpec>,
     pub(super) ovs: Option<PodSpec>,
     pub(super) central: Option<PodSpec>,
+    pub(super) has_dpdk: bool,
     pub(super) ovs_stopped: bool,
     pub(super) helm_release: Option<String>,
 }
@@ -66,12 +67,18 @@ impl Installation<'_> {
         let selector = ovs.as_ref().and_then(|pod| pod.node_selector.as_ref());
         let ovs_stopped = selector.is_some_and(|selector| selector.contains_key(STOPPED));
         let central = central.and_then(|deployment| deployment.spec?.template.spec);
-        Ok(Templates { daemon, ovs, central, ovs_stopped, helm_release })
+        let has_dpdk = self.connection.api::<DaemonSet>().get_opt(OVS_DPDK.name).await?.is_some();
+        Ok(Templates { daemon, ovs, central, has_dpdk, ovs_stopped, helm_release })
     }
 
     /// The nodes that run or ran Weir: the reachable ones and the others.
     pub(super) async fn nodes(&self) -> Result<(Vec<String>, Vec<String>)> {
-        let pods = self.connection.api::<Pod>().list(&pods_of(OVS)).await.context("failed to list pods")?;
+        let pods = self
+            .connection
+            .api::<Pod>()
+            .list(&ListParams::default().labels(SWITCH_PODS))
+            .await
+            .context("failed to list pods")?;
         let with_pod: BTreeSet<_> = pods.iter().map(Pod::target_node).collect();
         let nodes = self.connection.nodes().await?;
         let managed = nodes.iter().filter(|(name, node)| {
@@ -118,7 +125,7 @@ impl Installation<'_> {
     /// Deletes the workloads, the pods that unreachable nodes cannot confirm as stopped, and the controller's Lease.
     pub(super) async fn delete(&self) -> Result<()> {
         let (params, now) = (DeleteParams::background(), DeleteParams::default().grace_period(0));
-        for name in [CONTROLLER, CENTRAL, OVS, DAEMON] {
+        for name in [CONTROLLER, CENTRAL, OVS, OVS_DPDK, DAEMON] {
             let deleted = match name.is_daemon_set {
                 true => unless_gone(self.connection.api::<DaemonSet>().delete(name.name, &params).await),
                 false => unless_gone(self.connection.api::<Deployment>().delete(name.name, &params).await),

@@ -11,7 +11,7 @@ use kube::ResourceExt;
 use kube::api::ListParams;
 use kube::core::Selector;
 
-use crate::cluster::workloads::{Name, OVS};
+use crate::cluster::workloads::Name;
 use crate::cluster::{Connection, NodeExt, PodExt};
 
 #[derive(Clone, Debug)]
@@ -73,7 +73,7 @@ pub(super) async fn workload(
     let alive = spec.selected.fields("status.phase!=Failed,status.phase!=Succeeded");
     let pods = api.list(&alive).await.context("failed to list pods")?;
     let mut unready_daemons = BTreeMap::new();
-    if name == OVS {
+    if name.is_switch() {
         let daemons = api.list(&ListParams::default().labels("app=kube-ovn-cni")).await;
         for pod in daemons.context("failed to list pods")? {
             if let Some(reason) = pod.unready() {
@@ -85,7 +85,7 @@ pub(super) async fn workload(
     let nodes = connection.nodes().await?;
     let state = |pod: Pod| {
         let (node, object) = (pod.target_node().to_owned(), nodes.get(pod.target_node()));
-        let unavailable = name == OVS && object.and_then(Node::network_unavailable).is_some();
+        let unavailable = name.is_switch() && object.and_then(Node::network_unavailable).is_some();
         let unavailable = unavailable.then(|| "its condition NetworkUnavailable is true".to_owned());
         PodState {
             name: pod.name_any(),

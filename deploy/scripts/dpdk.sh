@@ -1,0 +1,83 @@
+# shellcheck shell=sh
+# Sets up a DPDK node from two optional files in /opt/ovs-config. Source it after bridges.sh, with `vsctl` defined.
+#
+#   config.cfg        KEY=VALUE lines for Open vSwitch's other_config. They override those in DPDK_CONFIG.
+#   ovs-dpdk-config   DPDK_DEV, ENCAP_IP, BOND_TYPE and VLAN_TAG of the bridge that carries tunnels
+
+dpdk_folder=${DPDK_CONFIG_DIR:-/opt/ovs-config}
+tunnel_bridge=${DPDK_TUNNEL_BRIDGE:-br-phy}
+
+# Prints the KEY=VALUE lines of the input, without comments, quotes and the parentheses of a shell array.
+settings() {
+    sed -n -E "s/(^|[[:space:]])#.*//; s/[\"'()\r]//g; s/[[:space:]]+\$//
+        s/^[[:space:]]*(export[[:space:]]+)?([A-Za-z0-9_-]+)[[:space:]]*=[[:space:]]*/\2=/p"
+}
+
+nic_setting() {
+    [ ! -f "$dpdk_folder/ovs-dpdk-config" ] || settings < "$dpdk_folder/ovs-dpdk-config" | sed -n "s/^$1=//p" | tail -n 1
+}
+
+# Removes the keys of the last start, so that a deleted line has no effect.
+forget_dpdk_settings() {
+    for key in $(value Open_vSwitch . external_ids:weir-dpdk-keys); do
+        ${vsctl:?} remove Open_vSwitch . other_config "$key"
+    done
+    $vsctl remove Open_vSwitch . external_ids weir-dpdk-keys
+}
+
+configure_dpdk() {
+    lines=$({
+        echo dpdk-init=true
+        echo "${DPDK_CONFIG:-}"
+        [ ! -f "$dpdk_folder/config.cfg" ] || cat "$dpdk_folder/config.cfg"
+    } | settings)
+    keys=$(echo "$lines" | cut -d = -f 1 | paste -s -d ' ')
+    $vsctl set Open_vSwitch . "external_ids:weir-dpdk-keys=\"$keys\""
+    echo "$lines" | while IFS='=' read -r key setting; do
+        $vsctl set Open_vSwitch . "other_config:$key=\"$setting\""
+    done
+    add_dpdk_nics
+}
+
+# Without DPDK_DEV, the daemon moves a kernel NIC into the bridge instead.
+add_dpdk_nics() {
+    # A comma separates PCI addresses, and also a device's arguments.
+    devices=$(nic_setting DPDK_DEV | sed -E 's/,[[:space:]]*([0-9a-fA-F]+:)/ \1/g')
+    [ -n "$devices" ] || return 0
+    tag=$(nic_setting VLAN_TAG)
+    set -- --may-exist add-br "$tunnel_bridge" \
+        -- set Bridge "$tunnel_bridge" datapath_type=netdev fail_mode=standalone \
+        -- set Port "$tunnel_bridge" "tag=${tag:-[]}"
+    if $vsctl br-exists "$tunnel_bridge"; then
+        for port in $($vsctl list-ports "$tunnel_bridge"); do
+            first=$(value Port "$port" interfaces | tr -d '[]' | cut -d , -f 1)
+            [ "$(value Interface "$first" type)" != dpdk ] || $vsctl del-port "$tunnel_bridge" "$port"
+        done
+    fi
+    names=$(seq -f dpdk%g 0 $(($(echo "$devices" | wc -w) - 1)))
+    bond=$(nic_setting BOND_TYPE)
+    # shellcheck disable=SC2086 # One argument for each name.
+    case $names,$bond in
+    dpdk0,*) set -- "$@" -- add-port "$tunnel_bridge" dpdk0 ;;
+    *,lacp) set -- "$@" -- add-bond "$tunnel_bridge" dpdk-bond $names bond_mode=balance-tcp lacp=active ;;
+    *,active-backup | *,balance-slb) set -- "$@" -- add-bond "$tunnel_bridge" dpdk-bond $names bond_mode="$bond" ;;
+    *)
+        say "several devices in DPDK_DEV need the BOND_TYPE active-backup, balance-slb or lacp"
+        return 1
+        ;;
+    esac
+    number=0
+    for device in $devices; do
+        set -- "$@" -- set Interface "dpdk$number" type=dpdk "options:dpdk-devargs=\"$device\""
+        number=$((number + 1))
+    done
+    $vsctl "$@"
+}
+
+# The bridge's interface appears some time after ovs-vswitchd starts, and may lose its address when that restarts.
+keep_tunnel_address() {
+    address=$(nic_setting ENCAP_IP)
+    [ -n "$address" ] && [ -e "/sys/class/net/$tunnel_bridge" ] || return 0
+    ip -o address show dev "$tunnel_bridge" to "${address%/*}" | grep -q . || ip address add "$address" dev "$tunnel_bridge"
+    ip link set "$tunnel_bridge" up
+}
