@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod density;
+mod dpdk;
 mod flows;
 mod ha;
 mod interconnection;

@@ -17,7 +17,8 @@ const OVERLAYS: &str = "addresses bgp domain-names flows gateways host-firewall 
 const TENANTS: &str = "tenants/0-network tenants/1-dns tenants/2-red tenants/3-blue tenants/4-egress \
     tenant-networks/administrator tenant-networks/tenant";
 const ROUTERS: &str = "vpc-bgp/0-network vpc-bgp/1-red vpc-bgp/2-blue evpn";
-const OTHERS: &str = "underlay secondary-networks virtual-machine interconnection";
+const OTHERS: &str = "underlay secondary-networks virtual-machine interconnection dpdk sriov \
+    service-links/administrator service-links/tenant";
 
 #[apply(cluster_test)]
 fn overlays(cluster: &Cluster) -> Result<()> {
@@ -59,6 +60,9 @@ fn read(cluster: &Cluster, files: &str) -> Result<Vec<Value>> {
             let mut object: Value = serde_yaml_ng::from_str(document)?;
             if file == "tenant-networks/tenant" {
                 object["metadata"]["namespace"] = "alpha".into();
+            }
+            if file == "service-links/tenant" {
+                object["metadata"]["namespace"] = "acme".into();
             }
             // The lab has no other cluster to connect to, and no CPU time for all pods at once.
             if object["metadata"]["name"] == crds::interconnection::CONFIG_MAP {

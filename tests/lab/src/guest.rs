@@ -7,14 +7,14 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
 use crate::cache::Cache;
-use crate::packages;
 use crate::progress::step;
 use crate::run::{capture, check, command};
+use crate::{debian, packages};
 
 /// Increment this when the build steps change, to invalidate the cache.
 const RECIPE: &str = "1";
@@ -29,6 +29,26 @@ pub(crate) const KERNEL_ARGUMENTS: &str = "console=ttyS0 quiet panic=-1 mitigati
 /// Runs a command in a new guest, in the current directory, and returns its exit status. Fails with the
 /// console output if the guest stops first.
 pub fn run(cache: &Cache, suite: &str, words: &[String]) -> Result<u8> {
+    boot(cache, suite, words, command(QEMU, [""; 0]))
+}
+
+/// Like [`run`], with an emulated Intel 82576, which has SR-IOV. Its cable leads nowhere.
+pub fn run_with_sriov(cache: &Cache, suite: &str, words: &[String]) -> Result<u8> {
+    // Debian 12's QEMU lacks the device.
+    let root = debian::root_with(cache, "qemu-root", "QEMU", &["qemu-system-x86"])?;
+    let libraries = root.join("usr/lib/x86_64-linux-gnu");
+    let mut qemu = Command::new(libraries.join("ld-linux-x86-64.so.2"));
+    qemu.arg("--library-path").arg(&libraries).arg(root.join("usr/bin").join(QEMU));
+    qemu.env("QEMU_MODULE_DIR", libraries.join("qemu"));
+    for firmware in ["usr/share/qemu", "usr/share/seabios"] {
+        qemu.arg("-L").arg(root.join(firmware));
+    }
+    qemu.args(["-machine", "q35", "-device", "pcie-root-port,id=nic-slot,chassis=1"]);
+    qemu.args(["-netdev", "hubport,id=cable,hubid=0", "-device", "igb,bus=nic-slot,netdev=cable,romfile="]);
+    boot(cache, suite, words, qemu)
+}
+
+fn boot(cache: &Cache, suite: &str, words: &[String], mut qemu: Command) -> Result<u8> {
     ensure!(cfg!(target_arch = "x86_64"), "the guest requires an x86-64 machine");
     packages::ensure_programs(&[(QEMU, "qemu-system-x86"), ("depmod", "kmod")])?;
     let kernel = kernel(cache, suite)?;
@@ -38,7 +58,7 @@ pub fn run(cache: &Cache, suite: &str, words: &[String]) -> Result<u8> {
     fs::write(job.path().join("run"), script(&std::env::current_dir()?, variables, words))?;
     let console = job.path().join("console");
 
-    let mut qemu = command(QEMU, ["-nodefaults", "-no-reboot", "-display", "none", "-nic", "none"]);
+    qemu.args(["-nodefaults", "-no-reboot", "-display", "none", "-nic", "none"]);
     qemu.args(["-accel", "tcg,thread=multi", "-cpu", "Nehalem", "-smp", "2", "-m", "4G"]);
     qemu.arg("-kernel").arg(kernel.join("vmlinuz")).args(["-append", KERNEL_ARGUMENTS]);
     qemu.arg("-initrd").arg(initramfs(&kernel, job.path())?);

@@ -21,6 +21,7 @@ pub mod control;
 pub mod cri_o;
 pub mod debian;
 pub mod demo;
+pub mod dpdk;
 pub mod earlier;
 mod go_source;
 pub mod guest;

@@ -48,6 +48,9 @@ enum Action {
         /// The Debian release whose kernel it is
         #[arg(long, env = "WEIR_GUEST_SUITE", default_value = lab::debian::SUITE)]
         suite: String,
+        /// Give it a NIC with SR-IOV
+        #[arg(long)]
+        sriov: bool,
         /// The command
         #[arg(last = true, required = true)]
         command: Vec<String>,
@@ -261,8 +264,9 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
         }
         Action::CniTools => println!("{}", programs::cni_tools(&Cache::open()?)?.display()),
         Action::HelmPath => println!("{}", programs::helm(&Cache::open()?)?.display()),
-        Action::Guest { suite, command } => {
-            return lab::guest::run(&Cache::open()?, &suite, &command).map(ExitCode::from);
+        Action::Guest { suite, sriov, command } => {
+            let run = if sriov { lab::guest::run_with_sriov } else { lab::guest::run };
+            return run(&Cache::open()?, &suite, &command).map(ExitCode::from);
         }
         Action::Up { nodes, family } => {
             packages::ensure()?;

@@ -63,8 +63,10 @@ pub fn cni_tools(cache: &Cache) -> Result<PathBuf> {
     let [bandwidth, tuning] = [plugin("meta/bandwidth"), plugin("meta/tuning")];
     let [ptp, host_local] = [plugin("main/ptp"), plugin("ipam/host-local")];
     let bridge = plugin("main/bridge");
+    let host_device = plugin("main/host-device");
     let outputs = [
         ("bridge", &*bridge),
+        ("host-device", &host_device),
         ("cnitool", "github.com/containernetworking/cni/cnitool"),
         ("portmap", &portmap),
         ("bandwidth", &bandwidth),

@@ -228,8 +228,9 @@ fn load_state(cluster: &Cluster) -> Result<()> {
     objects.sort_by_key(|object| object["kind"] != "Namespace");
     let account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default", "namespace": "bench"}});
     objects.insert(1, account);
-    // Weir does not serve bfdPort.
-    let spec = json!({"bfdPort": {"enabled": true, "ip": "10.255.255.255"}});
+    // Stock OVN runs no session on a bfdPort.
+    let route = json!({"cidr": "0.0.0.0/0", "nextHopIP": "10.0.0.2", "bfdId": "5d0f6f0e-3c1b-4a52-9c57-0d7c3b1e8a11"});
+    let spec = json!({"bfdPort": {"enabled": true, "ip": "10.255.255.255"}, "staticRoutes": [route]});
     objects.push(
         json!({"apiVersion": "kubeovn.io/v1", "kind": "Vpc", "metadata": {"name": "probed"}, "spec": spec}),
     );
