@@ -43,6 +43,21 @@ fn a_leak_fails_the_test_and_is_undone() -> Result<()> {
 }
 
 #[test]
+fn a_crash_fails_the_test_although_the_process_returns() -> Result<()> {
+    let crash = |cluster: &Cluster| {
+        let node = cluster.lab.node("n2")?;
+        let crashed = cluster.process(&node, "ovn-controller")?;
+        cluster.sh(&node, "pkill -ABRT -x ovn-controller")?;
+        e2e::servers::eventually("ovn-controller to return", || {
+            let now = cluster.process(&node, "ovn-controller")?;
+            ensure!(now.is_some() && now != crashed, "it is {now:?}");
+            Ok(())
+        })
+    };
+    expect_failure(crash, &["a process crashed", "ovn-controller ended with status 134"])
+}
+
+#[test]
 fn a_failed_test_keeps_its_error_and_is_undone() -> Result<()> {
     expect_failure(|cluster| leak_all(cluster).and_then(|()| bail!("its own error")), &["its own error"])
 }
