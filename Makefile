@@ -12,7 +12,7 @@ NEXTEST := scripts/nextest.sh run --workspace
 # What `make e2e` runs: modules, MODULE::PREFIX, or @PART of tests/e2e/plan.txt.
 E2E_FILES ?= @test
 # The parts of `make test-extended`. Each is a target test-PART.
-PARTS ?= features combined faults ipv4 ipv6 start ha nodes overload upgrade migrate platforms versions package kernel datapath ipvs ipsec evpn kubeadm cilium ovn secondary kubevirt interconnection storage
+PARTS ?= features combined faults ipv4 ipv6 start ha nodes overload upgrade migrate platforms versions package kernel datapath ipvs ipsec evpn kubeadm cilium ovn secondary kubevirt interconnection storage dpdk sriov
 # The default SUITEs are those of docs/reference/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol services networking cyclonus1 cyclonus2 anp cnp
 # The daemon tests that depend on the datapath, for `make test-kernel`.
@@ -41,13 +41,13 @@ BENCH_RESULTS := docs/reference/performance
 RIG = WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_LAB_PROGRAM=$(LAB)
 # Selected together, so that their benchmarks share one build of the dependencies.
 NODE_CRATES := -p daemon -p gateway
-LIFECYCLE := test-start test-ha test-nodes test-overload test-upgrade test-migrate test-platforms test-versions test-package test-secondary test-kubevirt test-interconnection test-storage
+LIFECYCLE := test-start test-ha test-nodes test-overload test-upgrade test-migrate test-platforms test-versions test-package test-secondary test-kubevirt test-interconnection test-storage test-dpdk
 export CARGO_TERM_COLOR ?= never
 # An error's context says where it arose; a backtrace would bury it.
 export RUST_LIB_BACKTRACE ?= 0
 
-.PHONY: $(LIFECYCLE) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-datapath test-ipvs test-ipsec test-evpn test-kubeadm test-cilium build check-unit doctests site
-.PHONY: bench-programs release image help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-rows bench-data-plane bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
+.PHONY: $(LIFECYCLE) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-sriov bench-dpdk test-datapath test-ipvs test-ipsec test-evpn test-kubeadm test-cilium build check-unit doctests site list-parts qualify advisories
+.PHONY: bench-programs release image image-dpdk help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-rows bench-data-plane bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 20
@@ -69,6 +69,9 @@ image: ## Build the image with buildah or docker (IMAGE, PLATFORM, OVN); see doc
 	$(if $(REPLACES_OVN),$(BUILD_IMAGE) --file deploy/ovn.Dockerfile --tag $(IMAGE) --build-arg WEIR_IMAGE=$(IMAGE)-stable \
 	  --build-arg UPDATED=$$(date -u +%F) $(call build_args,BASE_IMAGE OVN) $(IMAGE_FLAGS) "$$($(OVN_CONTEXT))")
 
+image-dpdk: image ## Build the variant for DPDK nodes, as IMAGE-dpdk; see docs/tasks/dpdk.md
+	$(BUILD_IMAGE) --file deploy/dpdk.Dockerfile --tag $(IMAGE)-dpdk --build-arg WEIR_IMAGE=$(IMAGE) $(IMAGE_FLAGS) deploy/scripts
+
 release: image ## Write the image, the chart, the static CLI, SBOMs and checksums to RELEASE_DIR
 	@scripts/release.sh $(VERSION) $(RELEASE_DIR) $(IMAGE) $(or $(CARGO_PROFILE),dist) $(CONTAINER_TOOL)
 
@@ -89,6 +92,15 @@ test: ## What CI runs: lints, unit and integration tests, and every feature once
 
 test-extended: ## All other tests, in parts (PARTS)
 	@scripts/stages.sh --keep-going $(addprefix test-,$(PARTS))
+
+list-parts:
+	@echo $(addprefix test-,$(PARTS))
+
+qualify: ## Run every test and conformance suite, or ONLY some, and record the results; resumes. See docs/design/releasing.md
+	@scripts/qualify.sh 'test $(addprefix test-,$(PARTS)) $(addprefix conformance-,$(SUITE))' '$(ONLY)'
+
+advisories: bootstrap ## Check the dependencies against the RustSec database; needs the internet
+	@scripts/check-deps.sh advisories
 
 build: bootstrap ## Build all programs and tests; target/cargo-timings has the time of each
 	@$(CARGO) build --workspace --bins --tests --timings
@@ -116,10 +128,12 @@ lint: bootstrap ui-tools site ## Format, clippy, dependency policy, generated fi
 	@echo "== shellcheck"
 	@shellcheck scripts/figures.sh scripts/e2e.sh scripts/bootstrap.sh scripts/check-deps.sh cli/src/commands/uninstall/switch.sh \
 	  scripts/e2e-tests.sh scripts/nextest.sh scripts/dependency-cache.sh scripts/stages.sh scripts/release.sh \
-	  scripts/site.sh scripts/tool.sh scripts/ovn.sh \
-	  deploy/scripts/southbound.sh deploy/scripts/start-ic-db.sh deploy/scripts/watchdog.sh deploy/scripts/healthcheck.sh \
+	  scripts/site.sh scripts/tool.sh scripts/ovn.sh scripts/qualify.sh \
+	  deploy/scripts/dpdk.sh deploy/scripts/southbound.sh deploy/scripts/start-ic-db.sh deploy/scripts/watchdog.sh deploy/scripts/healthcheck.sh \
 	  deploy/scripts/start-ipsec.sh deploy/scripts/supervise.sh deploy/scripts/ipsec/command.sh tests/lab/kernel/*.sh tests/lab/kubevirt/*.sh \
 	  tests/lab/cilium/*.sh tests/lab/cri-o/*.sh cli/src/commands/migrate/node.sh tests/e2e/lifecycle/migrate/stand-in.sh
+	@echo "== actionlint"
+	@if command -v micromamba >/dev/null; then scripts/tool.sh actionlint 1.7.12; fi
 	@echo "== go vet"
 	@if command -v go >/dev/null; then CGO_ENABLED=0 go vet tests/e2e/tests/domain_names/clients/client.go; fi
 	@echo "== eslint, types, and whether cli/ui/dist is current"
@@ -165,17 +179,24 @@ test-ovn: $(LAB) tools
 	@$(MAKE) --no-print-directory e2e OVN=stable E2E_FILES='@test services::udp_affinity'
 
 # Not nextest, which would boot a guest for each test.
+DAEMON_TESTS = scripts/nextest.sh list --workspace --test integration --list-type binaries-only --message-format json | \
+  python3 -c 'import json, sys; print(json.load(sys.stdin)["rust-binaries"]["daemon::integration"]["binary-path"])'
 test-kernel: $(LAB)
-	@program=$$(scripts/nextest.sh list --workspace --test integration --list-type binaries-only --message-format json | \
-	  python3 -c 'import json, sys; print(json.load(sys.stdin)["rust-binaries"]["daemon::integration"]["binary-path"])') && \
+	@program=$$($(DAEMON_TESTS)) && \
 	  WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_NM_ROOT="$$($(LAB) nm-root)" WEIR_DATAPATH=system \
 	  $(LAB) guest -- env -C daemon "$$program" --include-ignored --skip soak_ --skip measure_ $(addsuffix ::,$(KERNEL_FILES))
+
+test-sriov: $(LAB) tools
+	@$(CARGO) build -q --workspace --bins
+	@program=$$($(DAEMON_TESTS)) && \
+	  WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_CNI_TOOLS="$$($(LAB) cni-tools)" WEIR_DATAPATH=system \
+	  $(LAB) guest --sriov -- env -C daemon "$$program" --ignored virtual_functions::
 
 conformance: $(LAB) tools ## Outside suites (SUITE=network, netpol, services, networking, cyclonus1, cyclonus2, anp, cnp) or all of Weir's (SUITE=dual, ipv4, ipv6)
 	@for suite in $(SUITE); do \
 	  echo "== end-to-end tests, $$suite"; scripts/e2e.sh $(LAB) $(E2E_LAB)-$$suite $$suite || exit 1; done
 
-bench: bench-controller bench-rows bench-data-plane bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb ## All benchmarks; rewrites the tables and plots of docs/reference/performance.md
+bench: bench-controller bench-rows bench-data-plane bench-dpdk bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb ## All benchmarks; rewrites the tables and plots of docs/reference/performance.md
 
 bench-programs: $(LAB) tools
 	@scripts/bootstrap.sh bench
@@ -193,6 +214,9 @@ bench-rows: bench-programs ## What Weir's rows cost OVN in large clusters, besid
 bench-data-plane: export WEIR_LAB_PROFILE ?= release
 bench-data-plane: $(LAB) tools ## Throughput, requests and connections on kernel nodes, beside plain routing and plain OVS
 	@scripts/figures.sh data-plane $(NEXTEST) --profile lab --test lifecycle --no-capture kernel::data_plane::
+
+bench-dpdk: $(LAB) tools ## The packet rate of a vhost-user port beside that of a veth
+	@scripts/figures.sh dpdk $(NEXTEST) --profile lab --test lifecycle --no-capture --run-ignored only dpdk::
 
 bench-tenants: bench-programs ## Up to 1,000 tenants, and then one more, on a real API server and OVN
 	@$(RIG) scripts/figures.sh tenants target/release/controller-bench tenants -- $(BENCH_COMMAND)

@@ -22,7 +22,7 @@ may_use = {"ovsdb": set(), "crds": set(), "secure": set(), "ovn-syntax": set(), 
            "logging": set(), "central": {"crds", "logging", "ovsdb", "runtime", "secure"}, "monitor": {"logging", "ovsdb", "secure"},
            "cni": {"crds"}, "host": {"crds"}, "cli": {"crds", "ovsdb"}, "e2e": {"lab", "crds", "ovsdb"},
            "daemon": {"cni", "crds", "host", "logging", "ovsdb", "runtime", "secure"},
-           "gateway": {"crds", "host", "logging"}, "speaker": {"crds", "logging", "runtime", "secure"},
+           "gateway": {"crds", "host", "logging", "secure"}, "speaker": {"crds", "logging", "runtime", "secure"},
            "controller-core": {"crds", "ovn-syntax", "ovsdb"},
            "controller": {"controller-core", "crds", "logging", "ovsdb", "runtime", "secure"}}
 for p in meta["packages"]:

@@ -7,7 +7,7 @@ rm -rf $site
 mkdir -p $site/src
 
 # The site has the repository's layout, so that the same links work in both.
-cp -r --parents README.md CONTRIBUTING.md docs examples deploy/chart/{values.yaml,monitoring} \
+cp -r --parents README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md docs examples deploy/chart/{values.yaml,monitoring} \
   tests/{lab,released}/README.md tests/e2e/plan.txt $site/src
 mv $site/src/docs/{book.toml,site.css} $site
 sed 's#](\.\./#](#; t; s#](#](docs/#' docs/SUMMARY.md >$site/src/SUMMARY.md

@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
-# Runs a program that is written in Rust. It is installed into the cache on first use: from conda-forge if possible,
-# else from source.
+# Runs a program that is installed into the cache on first use: from conda-forge if possible, else from crates.io.
 # usage: tool.sh NAME VERSION [ARGUMENT...]
 set -euo pipefail
 name=$1 version=$2
