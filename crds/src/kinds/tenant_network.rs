@@ -19,7 +19,7 @@ object! {
         pub dns: Option<bool>,
         /// Connect it to the external network, for LoadBalancer Services.
         pub external: bool,
-        /// The same, and let pods open connections there.
+        /// Connect to the external network, and let pods open connections there.
         pub nat_outgoing: bool,
         /// Namespaces that may join it.
         pub shared_with: Vec<String>,

@@ -11,7 +11,10 @@ const INTERFACE: &str = r"[^/\s]+";
 pub(super) fn subnet() -> Definition {
     let spec = object([
         ("default", flag().about("Subnet of namespaces that have no other.")),
-        ("vpc", text().about("Owning VPC, ovn-cluster by default. Immutable once set.")),
+        (
+            "vpc",
+            text().about("Owning VPC, ovn-cluster by default. A change waits until no address is in use."),
+        ),
         ("protocol", text().about("IPv4, IPv6, Dual or Mac, derived from cidrBlock.")),
         ("namespaces", texts().about("Namespaces bound by name.")),
         ("namespaceSelectors", list(label_selector()).about("Namespaces bound by label.")),

@@ -65,7 +65,7 @@ pub(super) fn vpc_dns() -> Definition {
     let spec = object([
         ("vpc", text().about("VPC that it serves.")),
         ("subnet", text().about("Subnet of its pods.")),
-        ("replicas", int32().range(1, 3).about("Unset keeps the template's.")),
+        ("replicas", int32().range(1, 3).about("The number of DNS servers; 2 by default.")),
         ("corefile", text().default("vpc-dns-corefile").about("ConfigMap with the Corefile.")),
     ]);
     let status = object([("active", flag()), ("conditions", conditions())]);

@@ -29,7 +29,10 @@ pub(super) fn network() -> Definition {
         ("role", role.about("Primary is the pods' default interface; Secondary needs Multus.").immutable()),
         ("dns", flag().about("Run a DNS server in a primary network; true by default.")),
         ("external", flag().about("Connect to the external network, for LoadBalancer Services.")),
-        ("natOutgoing", flag().about("The same, and let pods open connections there.")),
+        (
+            "natOutgoing",
+            flag().about("Connect to the external network, and let pods open connections there."),
+        ),
         ("sharedWith", list(label()).max_items(64).set().about("Namespaces that may join it.")),
         ("peers", list(reference()).max_items(16).set().about("NAMESPACE/NAME of networks to route to.")),
         (

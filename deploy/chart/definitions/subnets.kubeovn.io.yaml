@@ -387,7 +387,7 @@ spec:
                 description: Vlan; makes it an underlay subnet.
                 type: string
               vpc:
-                description: Owning VPC, ovn-cluster by default. Immutable once set.
+                description: Owning VPC, ovn-cluster by default. A change waits until no address is in use.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true

@@ -85,7 +85,7 @@ spec:
                 - message: This field is immutable.
                   rule: self == oldSelf
               natOutgoing:
-                description: The same, and let pods open connections there.
+                description: Connect to the external network, and let pods open connections there.
                 type: boolean
               peers:
                 description: NAMESPACE/NAME of networks to route to.

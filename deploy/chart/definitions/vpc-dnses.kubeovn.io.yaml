@@ -38,7 +38,7 @@ spec:
                 description: ConfigMap with the Corefile.
                 type: string
               replicas:
-                description: Unset keeps the template's.
+                description: The number of DNS servers; 2 by default.
                 format: int32
                 maximum: 3
                 minimum: 1
