@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 const OVERLAYS: &str = "addresses bgp domain-names flows gateways host-firewall load-balancer network-policy \
     network-policy-allow admin-policy node-port qos racks services subnets vpcs databases/claim";
 const TENANTS: &str = "tenants/0-network tenants/1-dns tenants/2-red tenants/3-blue tenants/4-egress \
-    tenant-networks/administrator tenant-networks/tenant";
+    gateway-bfd tenant-networks/administrator tenant-networks/tenant";
 const ROUTERS: &str = "vpc-bgp/0-network vpc-bgp/1-red vpc-bgp/2-blue evpn";
 const OTHERS: &str = "underlay secondary-networks virtual-machine interconnection dpdk sriov \
     service-links/administrator service-links/tenant";
