@@ -1,7 +1,7 @@
 # A DPDK program on a vhost-user port. It answers pings from other pods.
 #
 #   kubectl apply -f examples/dpdk.yaml
-#   kubectl run client --image=busybox:1.37 --rm -it -- ping 10.214.0.10
+#   kubectl run client --image=busybox:1.37 --rm -it -- ping 10.239.0.10
 #
 # Needs Multus, the chart value dpdk.enabled, and a DPDK node.
 apiVersion: v1
@@ -15,7 +15,7 @@ metadata:
   name: example-dpdk
 spec:
   provider: vhost.example-dpdk.ovn
-  cidrBlock: 10.214.0.0/24
+  cidrBlock: 10.239.0.0/24
 ---
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
@@ -36,8 +36,8 @@ metadata:
   labels: {app: testpmd}
   annotations:
     k8s.v1.cni.cncf.io/networks: vhost
-    vhost.example-dpdk.ovn.kubernetes.io/ip_address: 10.214.0.10
-    vhost.example-dpdk.ovn.kubernetes.io/mac_address: 02:00:0a:d6:00:0a
+    vhost.example-dpdk.ovn.kubernetes.io/ip_address: 10.239.0.10
+    vhost.example-dpdk.ovn.kubernetes.io/mac_address: 02:00:0a:ef:00:0a
 spec:
   nodeSelector: {ovn.kubernetes.io/ovs_dp_type: userspace}
   terminationGracePeriodSeconds: 1
@@ -51,7 +51,7 @@ spec:
     - |
       rm -f /sockets/vhost.sock
       exec dpdk-testpmd --lcores='0@0,1@0' --no-huge -m 256 --no-pci --no-shconf \
-        --vdev=virtio_user0,path=/sockets/vhost.sock,server=1,mac=02:00:0a:d6:00:0a \
+        --vdev=virtio_user0,path=/sockets/vhost.sock,server=1,mac=02:00:0a:ef:00:0a \
         -- --forward-mode=icmpecho --total-num-mbufs=4096 --stats-period=60
     resources:
       limits: {cpu: 300m}

@@ -21,7 +21,7 @@ use lab::{api, demo, secondary};
 use serde_json::{Value, json};
 
 const NAMESPACE: &str = "example-dpdk";
-const TESTPMD: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 214, 0, 10));
+const TESTPMD: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 239, 0, 10));
 const NODE: &str = "n2";
 
 /// The node's tunnel NIC becomes a DPDK port, through the driver for packet sockets.
