@@ -50,7 +50,9 @@ fn others(cluster: &Cluster) -> Result<()> {
     }
     let _attachments = lab::secondary::enable(&cluster.lab)?;
     let _kubevirt = KubeVirt::install(cluster)?;
-    in_every_order(cluster, OTHERS)
+    in_every_order(cluster, OTHERS)?;
+    // The controller creates this Subnet for the first service link, and keeps it after the last.
+    cluster.kubectl(&["delete", "subnet", crds::service_link::SUBNET]).map(drop)
 }
 
 fn read(cluster: &Cluster, files: &str) -> Result<Vec<Value>> {
