@@ -206,9 +206,13 @@ impl Plugger {
 
     /// Restores the function of a DEL, if it has one.
     pub(super) async fn unplug_function(&self, request: &CniRequest) -> Result<(), PlugError> {
-        let _turn = self.functions.lock().await;
         let is_own =
             |record: &Record| record.container == request.container_id && record.interface == request.if_name;
+        // Every DEL comes here, and must not wait for another pod's function.
+        if !records(&self.ovs.view()).iter().any(|(_, record)| is_own(record)) {
+            return Ok(());
+        }
+        let _turn = self.functions.lock().await;
         self.restore_each(|_, record| is_own(record)).await
     }
 
