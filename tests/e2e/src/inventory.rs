@@ -59,7 +59,7 @@ impl Inventory {
     }
 
     /// Drops what OVN learns from traffic, and only counts what is named after a sandbox, since a reboot renames it.
-    pub(crate) fn lasting(mut self) -> Self {
+    pub fn lasting(mut self) -> Self {
         self.0.retain(|place, _| !["SB MAC_Binding", "SB FDB"].contains(&place.as_str()));
         for entries in self.0.values_mut() {
             let all = entries.len();

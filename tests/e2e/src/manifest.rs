@@ -50,6 +50,7 @@ impl<'a> Manifest<'a> {
 
 impl Drop for Manifest<'_> {
     fn drop(&mut self) {
+        let _cleaning = crate::evidence::before_cleanup(&self.cluster.lab);
         if let Err(error) = self.kubectl(&["delete", "--ignore-not-found", "--timeout=2m"]) {
             eprintln!("could not remove a manifest's objects: {error:#}");
         }

@@ -53,6 +53,7 @@ impl<'a> Made<'a> {
 
 impl Drop for Made<'_> {
     fn drop(&mut self) {
+        let _cleaning = crate::evidence::before_cleanup(&self.cluster.lab);
         for (plural, name) in self.names.iter().rev() {
             let gone = self.cluster.kubectl(&["delete", plural, name, "--ignore-not-found", "--timeout=60s"]);
             if let Err(error) = gone {

@@ -46,6 +46,7 @@ impl<'a> Changed<'a> {
 
 impl Drop for Changed<'_> {
     fn drop(&mut self) {
+        let _cleaning = crate::evidence::before_cleanup(&self.cluster.lab);
         let before = std::mem::take(&mut self.before);
         if let Err(error) = self.set(&before) {
             eprintln!("failed to restore the arguments of {}/{}: {error:#}", self.kind, self.name);
@@ -82,6 +83,7 @@ impl<'a> Values<'a> {
 
 impl Drop for Values<'_> {
     fn drop(&mut self) {
+        let _cleaning = crate::evidence::before_cleanup(&self.0.lab);
         if let Err(error) = lab::install::install(&self.0.lab, &Default::default()) {
             eprintln!("failed to restore the chart's values: {error:#}");
         }

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
@@ -33,7 +34,12 @@ impl Host {
 
     /// That of `out`, `vlan100` or `vlan200`.
     pub fn lab(cluster: &Cluster, name: &str) -> Result<Self> {
-        Ok(Self { name: name.into(), netns: File::open(netns::path(&cluster.lab.plan.netns(name)))? })
+        Self::at(name, &netns::path(&cluster.lab.plan.netns(name)))
+    }
+
+    /// The one at a path, such as `/proc/PID/ns/net`.
+    pub fn at(name: &str, netns: &Path) -> Result<Self> {
+        Ok(Self { name: name.into(), netns: File::open(netns)? })
     }
 
     /// Runs a function there. Sockets that it opens stay there.

@@ -87,6 +87,7 @@ impl<'a> Namespace<'a> {
 
 impl Drop for Namespace<'_> {
     fn drop(&mut self) {
+        let _cleaning = crate::evidence::before_cleanup(&self.cluster.lab);
         let (cluster, name) = (self.cluster, self.name.as_str());
         // The namespace controller starts after five seconds, and waits as long again if it finds pods.
         let gone = (|| {

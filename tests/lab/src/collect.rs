@@ -64,6 +64,7 @@ pub fn collect(lab: &Lab, target: &Path) -> Result<()> {
         write(&format!("{kind}.txt"), api::kubectl(lab, ["get", kind, "-A", "-o", "wide"]));
         write(&format!("{kind}.yaml"), api::kubectl(lab, ["get", kind, "-A", "-o", "yaml"]));
     }
+    write("custom-resources.yaml", custom_resources(lab));
     let switches = lab.plan.netns("net");
     if netns::path(&switches).exists() {
         write("switches.txt", capture(&mut command("ip", ["-n", &switches, "-d", "link"])));
@@ -91,6 +92,11 @@ pub fn collect(lab: &Lab, target: &Path) -> Result<()> {
         }
     }
     Ok(())
+}
+
+fn custom_resources(lab: &Lab) -> Result<String> {
+    let kinds = api::kubectl(lab, ["api-resources", "--api-group=kubeovn.io", "--output=name"])?;
+    api::kubectl(lab, ["get", &Vec::from_iter(kinds.lines()).join(","), "-A", "-o", "yaml"])
 }
 
 /// Copies what is readable; `/var/log/pods` has dangling links once pods are gone.
