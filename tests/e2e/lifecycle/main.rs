@@ -16,6 +16,7 @@ mod ovn;
 mod package;
 mod platforms;
 mod secondary;
+mod soak;
 mod start;
 mod storage;
 mod upgrade;

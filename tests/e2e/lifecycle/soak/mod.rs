@@ -1,0 +1,182 @@
+//! Random changes of every kind, mixed with faults, on three nodes with three database members and every feature on.
+//!
+//! `WEIR_SOAK_SEEDS` lists the seeds. A seed repeats the changes and the faults, but not their timing.
+
+mod catalog;
+mod changes;
+mod denied;
+mod faults;
+mod leaks;
+mod recovery;
+mod servers;
+
+use anyhow::{Context, Result, ensure};
+use e2e::cluster::{Cluster, PATIENCE};
+use e2e::crashes::Crashes;
+use e2e::lifecycle::with_lab;
+use e2e::sockets::Host;
+use lab::images::Binaries;
+use lab::install::{self, Options};
+use lab::kube_proxy::Mode;
+use lab::plan::Family;
+use lab::progress::{Look, quiet_step, say, step, wait_for};
+use lab::state::Lab;
+use lab::{api, demo, policy_crds, secondary};
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use rand::seq::{IndexedRandom, SliceRandom};
+
+use self::catalog::Feature;
+use self::changes::Changes;
+use self::denied::Denied;
+use self::faults::Fault;
+use self::leaks::{Baseline, Usage};
+
+/// How many changes are made just before a fault, and as many while it lasts.
+const CHANGES: usize = 6;
+
+fn options() -> Options {
+    let on = ["webhook", "tenantNetworks", "flows", "monitoring", "speaker"];
+    let set = on.map(|feature| format!("{feature}.enabled=true")).into();
+    Options { members: 3, kube_proxy: Mode::None, set, ..Options::default() }
+}
+
+fn create_lab(name: &str) -> Result<Lab> {
+    let lab = demo::prepare(name, 3, Family::Dual, Binaries::Build, &options())?;
+    policy_crds::install(&lab)?;
+    secondary::turn_on(&lab)?;
+    let labels = ["ovn.kubernetes.io/external-gw=true", "ovn.kubernetes.io/bgp=true"];
+    api::kubectl(&lab, ["label", "nodes", "n1", "n2"].into_iter().chain(labels))?;
+    install::wait_rollout(&lab, "daemonset", "kube-ovn-speaker")?;
+    Ok(lab)
+}
+
+struct Soak<'a> {
+    cluster: &'a Cluster,
+    features: Vec<Feature>,
+    baseline: Baseline,
+}
+
+impl<'a> Soak<'a> {
+    fn new(cluster: &'a Cluster) -> Result<Self> {
+        Host::lab(cluster, "out")?.serving(&[servers::PORT])?;
+        cluster.settle_flows()?;
+        Ok(Self { cluster, features: catalog::read(&cluster.lab.plan)?, baseline: Baseline::take(cluster)? })
+    }
+
+    fn recover(&self) -> Result<()> {
+        quiet_step("  recovery", || recovery::wait(self.cluster, &self.features))
+    }
+
+    /// Creates everything, runs `work` while denied traffic is sent, deletes everything and looks for leaks.
+    fn run(&self, seed: u64, work: impl FnOnce(&mut Changes<'_>, &Denied) -> Result<()>) -> Result<()> {
+        let cluster = self.cluster;
+        let mut changes = Changes { cluster, features: &self.features, random: StdRng::seed_from_u64(seed) };
+        // The permanent features have the rules that deny.
+        changes.create(true)?;
+        self.recover()?;
+        Denied::during(&self.features, |denied| {
+            changes.create(false)?;
+            self.recover()?;
+            work(&mut changes, denied)
+        })?;
+        quiet_step("deletion", || {
+            changes.delete_all()?;
+            wait_for("the objects to be deleted", PATIENCE * 2, || {
+                let left = changes::stored(cluster, &self.features)?;
+                Ok(if left.is_empty() { Look::Ready(()) } else { Look::NotYet(format!("{:?}", left.keys())) })
+            })?;
+            // The controller creates this Subnet for the first service link, and keeps it after the last.
+            cluster.kubectl(&["delete", "subnet", crds::service_link::SUBNET])?;
+            self.baseline.wait_restored(cluster)
+        })
+    }
+
+    /// Injects each fault once, in random order and on a random node.
+    fn with_faults(&self, seed: u64, faults: &[Fault]) -> Result<()> {
+        let crashes = Crashes::watch(&self.cluster.lab);
+        self.run(seed, |changes, denied| {
+            let mut faults = faults.to_vec();
+            faults.shuffle(&mut changes.random);
+            for fault in faults {
+                let node = self.cluster.nodes()?.choose(&mut changes.random).cloned().context("no node")?;
+                let outcome = step(&format!("seed {seed}: {fault:?} on {}", node.name), || {
+                    changes.make(CHANGES)?;
+                    fault.inject(self.cluster, &node, || changes.make(CHANGES))?;
+                    self.recover()
+                });
+                crashes.expect_none().and(denied.expect_none_arrived()).and(outcome)?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Faults restart the processes, so only a run without any shows whether they grow.
+    fn without_faults(&self, seed: u64) -> Result<()> {
+        self.run(seed, |changes, _| {
+            let mut usage_after = |rounds| {
+                for _ in 0..rounds {
+                    changes.make(5 * CHANGES)?;
+                    self.recover()?;
+                }
+                Usage::take(self.cluster)
+            };
+            let warm = usage_after(2)?;
+            warm.expect_no_growth(&usage_after(6)?)
+        })
+    }
+}
+
+fn seeds() -> Result<Vec<u64>> {
+    let seeds = std::env::var("WEIR_SOAK_SEEDS").unwrap_or_else(|_| "1 2 3 4 5".into());
+    let seeds: Vec<u64> = seeds.split_whitespace().map(str::parse).collect::<Result<_, _>>()?;
+    ensure!(!seeds.is_empty(), "WEIR_SOAK_SEEDS is empty");
+    Ok(seeds)
+}
+
+#[test]
+fn with_faults() -> Result<()> {
+    let seeds = seeds()?;
+    with_lab("soak", create_lab, |cluster| {
+        let soak = Soak::new(cluster)?;
+        for seed in seeds {
+            step(&format!("seed {seed}"), || soak.with_faults(seed, &faults::ALL))?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn without_faults() -> Result<()> {
+    let seed = seeds()?[0];
+    with_lab("soak", create_lab, |cluster| Soak::new(cluster)?.without_faults(seed))
+}
+
+#[test]
+fn planted_faults_fail_it() -> Result<()> {
+    const CRASH: &str = "ended with status 139";
+    // Each one leaves the cluster usable for the next.
+    let planted = [
+        (
+            Fault::Plant("ovs-vsctl add-br leftover -- set bridge leftover datapath_type=netdev"),
+            "leaked leftover",
+        ),
+        (Fault::Plant("kill -SEGV $(cat /run/ovn/ovn-controller.pid)"), CRASH),
+        (Fault::OpenPolicies, "denied datagrams arrived"),
+    ];
+    let mut noticed = 0;
+    let outcome = with_lab("soak", create_lab, |cluster| {
+        let soak = Soak::new(cluster)?;
+        for (fault, words) in planted {
+            let error = soak.with_faults(1, &[fault]).err().with_context(|| format!("{fault:?} passed"))?;
+            ensure!(format!("{error:#}").contains(words), "{fault:?} failed for another reason: {error:#}");
+            say(format!("{fault:?} failed the soak test: {error:#}"));
+            noticed += 1;
+        }
+        Ok(())
+    });
+    // The crash also fails the test of the lab as a whole.
+    let error = outcome.err().context("the lab's own check missed the crash")?;
+    ensure!(noticed == planted.len() && error.to_string().contains(CRASH), "{error:#}");
+    Ok(())
+}
