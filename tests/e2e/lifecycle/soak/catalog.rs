@@ -87,7 +87,8 @@ fn complete(object: &mut Value) {
     let labels = json!({"app": object["metadata"]["name"]});
     let kind = api::text(object, "/kind").to_owned();
     object["apiVersion"] = json!(match kind.as_str() {
-        "Namespace" | "Pod" | "Service" | "ConfigMap" => "v1",
+        "Namespace" | "Pod" | "Service" | "ConfigMap" | "ServiceAccount" => "v1",
+        "ClusterRole" | "ClusterRoleBinding" => "rbac.authorization.k8s.io/v1",
         "Deployment" | "StatefulSet" => "apps/v1",
         "NetworkPolicy" => "networking.k8s.io/v1",
         "AdminNetworkPolicy" | "BaselineAdminNetworkPolicy" => "policy.networking.k8s.io/v1alpha1",

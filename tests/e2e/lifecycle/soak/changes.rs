@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
-use e2e::cluster::Cluster;
+use e2e::cluster::{Cluster, PATIENCE};
 use lab::api;
-use lab::progress::say;
+use lab::progress::{Look, say, wait_for};
 use lab::run::capture_with_input;
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -27,8 +27,15 @@ impl Changes<'_> {
         self.apply(features.flat_map(|feature| &feature.objects))
     }
 
+    /// Returns once they are gone.
     pub(super) fn delete_all(&mut self) -> Result<()> {
-        self.delete(self.features.iter().flat_map(|feature| &feature.objects))
+        self.delete(self.features.iter().flat_map(|feature| &feature.objects))?;
+        wait_for("the objects to be deleted", PATIENCE * 2, || {
+            let left = stored(self.cluster, self.features)?;
+            Ok(if left.is_empty() { Look::Ready(()) } else { Look::NotYet(format!("{:?}", left.keys())) })
+        })?;
+        // The controller creates this Subnet for the first service link, and keeps it after the last.
+        self.cluster.kubectl(&["delete", "subnet", crds::service_link::SUBNET, "--ignore-not-found"]).map(drop)
     }
 
     pub(super) fn make(&mut self, count: usize) -> Result<()> {
@@ -71,7 +78,8 @@ impl Changes<'_> {
         let mut objects = self.shuffled(objects);
         // Kubernetes needs a namespace before its objects. A pod that is not replaced must find its network.
         objects.sort_by_key(|object| (object["kind"] != "Namespace", object["kind"] == "Pod"));
-        kubectl(self.cluster, "apply --server-side", &objects).map(drop)
+        // As Flux and Argo CD do. The controller sorts a Subnet's excludeIps, and so becomes the field's manager.
+        kubectl(self.cluster, "apply --server-side --force-conflicts", &objects).map(drop)
     }
 
     fn delete<'v>(&mut self, objects: impl IntoIterator<Item = &'v Value>) -> Result<()> {

@@ -139,18 +139,18 @@ features:
       staticRoutes: [{cidr: 0.0.0.0/0, nextHopIP: 198.51.100.1}, {cidr: "::/0", nextHopIP: "2001:db8:200::1"}]
       policyRoutes: {oneOf: [null, [{priority: 10, action: drop, match: tcp.dst == 8001}]]}
   - kind: Subnet
-    metadata: {name: red}
+    metadata: {name: red-net}
     spec: {vpc: red, cidrBlock: "10.220.0.0/24,fd00:10:220::/64", enableDHCP: {oneOf: [true, false]}}
   - {kind: SecurityGroup, metadata: {name: red}, spec: {ingressRules: *allow-server, egressRules: *allow-all}}
   - kind: Pod
-    metadata: {name: red-client, namespace: red, annotations: {ovn.kubernetes.io/logical_switch: red}}
+    metadata: {name: red-client, namespace: red, annotations: {ovn.kubernetes.io/logical_switch: red-net}}
     spec: *n1
   - kind: Pod
     metadata:
       name: red-server
       namespace: red
       annotations:
-        ovn.kubernetes.io/logical_switch: red
+        ovn.kubernetes.io/logical_switch: red-net
         ovn.kubernetes.io/security_groups: red
         ovn.kubernetes.io/ip_address: 10.220.0.200,fd00:10:220::200
     spec: *n3
@@ -167,7 +167,7 @@ features:
       namespaces: [blue]
       staticRoutes: [{cidr: 0.0.0.0/0, nextHopIP: 10.220.0.254}, {cidr: "::/0", nextHopIP: "fd00:10:220::254"}]
   - kind: Subnet
-    metadata: {name: blue}
+    metadata: {name: blue-net}
     spec:
       vpc: blue
       cidrBlock: 10.220.0.0/24,fd00:10:220::/64
@@ -177,14 +177,14 @@ features:
         action: drop
         match: udp.dst == 9000 && (ip4.dst == 10.220.0.200 || ip6.dst == fd00:10:220::200)
   - kind: Pod
-    metadata: {name: blue-client, namespace: blue, annotations: {ovn.kubernetes.io/logical_switch: blue}}
+    metadata: {name: blue-client, namespace: blue, annotations: {ovn.kubernetes.io/logical_switch: blue-net}}
     spec: *n1
   - kind: Pod
     metadata:
       name: blue-server
       namespace: blue
       annotations:
-        ovn.kubernetes.io/logical_switch: blue
+        ovn.kubernetes.io/logical_switch: blue-net
         ovn.kubernetes.io/ip_address: 10.220.0.200,fd00:10:220::200
     spec: *n2
   paths: [{from: blue-client, to: {pod: blue-server}, answer: blue-server}]
@@ -211,6 +211,19 @@ features:
       subnet: external
       ips: [198.51.100.200..198.51.100.219, "2001:db8:200::200..2001:db8:200::219"]
       loadBalancer: {modes: [router]}
+
+- name: the account of the VPCs' DNS servers
+  permanent: true
+  objects:
+  - {kind: ServiceAccount, metadata: {name: vpc-dns, namespace: kube-system}}
+  - kind: ClusterRole
+    metadata: {name: vpc-dns}
+    rules:
+    - {apiGroups: ["", discovery.k8s.io], resources: [services, pods, namespaces, endpointslices], verbs: [list, watch]}
+  - kind: ClusterRoleBinding
+    metadata: {name: vpc-dns}
+    roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: vpc-dns}
+    subjects: [{kind: ServiceAccount, name: vpc-dns, namespace: kube-system}]
 
 # The features that come and go.
 
@@ -349,17 +362,17 @@ features:
     spec:
       vpcPeerings: [{remoteVpc: left, localConnectIP: "10.206.99.2/30,fd00:206:99::2/126"}]
       staticRoutes: [{cidr: 0.0.0.0/0, nextHopIP: 10.206.99.1}, {cidr: "::/0", nextHopIP: "fd00:206:99::1"}]
-  - {kind: Subnet, metadata: {name: left}, spec: {vpc: left, cidrBlock: "10.206.10.0/24,fd00:206:10::/64"}}
-  - {kind: Subnet, metadata: {name: right}, spec: {vpc: right, cidrBlock: "10.206.11.0/24,fd00:206:11::/64"}}
+  - {kind: Subnet, metadata: {name: left-net}, spec: {vpc: left, cidrBlock: "10.206.10.0/24,fd00:206:10::/64"}}
+  - {kind: Subnet, metadata: {name: right-net}, spec: {vpc: right, cidrBlock: "10.206.11.0/24,fd00:206:11::/64"}}
   - kind: Deployment
     metadata: {name: left, namespace: open}
-    spec: {template: {metadata: {annotations: {ovn.kubernetes.io/logical_switch: left}}, spec: *pod}}
+    spec: {template: {metadata: {annotations: {ovn.kubernetes.io/logical_switch: left-net}}, spec: *pod}}
   - {kind: SecurityGroup, metadata: {name: right}, spec: {ingressRules: *allow-server}}
   - kind: Deployment
     metadata: {name: right, namespace: open}
     spec:
       template:
-        metadata: {annotations: {ovn.kubernetes.io/logical_switch: right, ovn.kubernetes.io/security_groups: right}}
+        metadata: {annotations: {ovn.kubernetes.io/logical_switch: right-net, ovn.kubernetes.io/security_groups: right}}
         spec: *pod
   paths: [{from: left, to: {pod: right}, answer: right}]
   never: [[left, right], [one, left]]
@@ -373,7 +386,7 @@ features:
 - name: NAT on a router
   objects:
   - {kind: OvnEip, metadata: {name: shared}, spec: {externalSubnet: external, v4Ip: 198.51.100.102, v6Ip: "2001:db8:200::102"}}
-  - {kind: OvnSnatRule, metadata: {name: red}, spec: {ovnEip: shared, vpcSubnet: red}}
+  - {kind: OvnSnatRule, metadata: {name: red}, spec: {ovnEip: shared, vpcSubnet: red-net}}
   - kind: OvnDnatRule
     metadata: {name: red}
     spec:
@@ -403,7 +416,7 @@ features:
   objects:
   - kind: VpcNatGateway
     metadata: {name: blue}
-    spec: {vpc: blue, subnet: blue, lanIp: "10.220.0.254,fd00:10:220::254", externalSubnets: [external]}
+    spec: {vpc: blue, subnet: blue-net, lanIp: "10.220.0.254,fd00:10:220::254", externalSubnets: [external]}
   - kind: IptablesEIP
     metadata: {name: shared}
     spec: {natGwDp: blue, externalSubnet: external, v4ip: 198.51.100.110, v6ip: "2001:db8:200::110"}
@@ -430,14 +443,14 @@ features:
     spec:
       vpc: red
       replicas: {oneOf: [1, 2]}
-      internalSubnet: red
+      internalSubnet: red-net
       externalSubnet: external
       selectors: [{podSelector: {matchLabels: {app: red-egress}}}]
       bfd: {enabled: {oneOf: [true, false]}}
       observability: {oneOf: [null, {conntrack: {metrics: {enabled: true}}}]}
   - kind: Deployment
     metadata: {name: red-egress, namespace: red}
-    spec: {template: {metadata: {annotations: {ovn.kubernetes.io/logical_switch: red}}, spec: *pod}}
+    spec: {template: {metadata: {annotations: {ovn.kubernetes.io/logical_switch: red-net}}, spec: *pod}}
   paths: [{from: red-egress, to: out, answer: out}]
 
 - name: BGP settings
@@ -472,7 +485,7 @@ features:
       config: |
         {"cniVersion": "1.0.0", "type": "kube-ovn", "server_socket": "/run/openvswitch/kube-ovn-daemon.sock",
          "provider": "vpc-dns.kube-system.ovn"}
-  - {kind: VpcDns, metadata: {name: red}, spec: {vpc: red, subnet: red, replicas: {oneOf: [1, 2]}}}
+  - {kind: VpcDns, metadata: {name: red}, spec: {vpc: red, subnet: red-net, replicas: {oneOf: [1, 2]}}}
 
 - name: a tenant with a LoadBalancer Service
   objects:

@@ -11,7 +11,7 @@ mod recovery;
 mod servers;
 
 use anyhow::{Context, Result, ensure};
-use e2e::cluster::{Cluster, PATIENCE};
+use e2e::cluster::Cluster;
 use e2e::crashes::Crashes;
 use e2e::lifecycle::with_lab;
 use e2e::sockets::Host;
@@ -19,7 +19,7 @@ use lab::images::Binaries;
 use lab::install::{self, Options};
 use lab::kube_proxy::Mode;
 use lab::plan::Family;
-use lab::progress::{Look, quiet_step, say, step, wait_for};
+use lab::progress::{quiet_step, say, step};
 use lab::state::Lab;
 use lab::{api, demo, policy_crds, secondary};
 use rand::SeedableRng;
@@ -60,8 +60,11 @@ struct Soak<'a> {
 impl<'a> Soak<'a> {
     fn new(cluster: &'a Cluster) -> Result<Self> {
         Host::lab(cluster, "out")?.serving(&[servers::PORT])?;
+        let features = catalog::read(&cluster.lab.plan)?;
+        // A lab that KEEP=1 kept may have the objects of a failed run.
+        Changes { cluster, features: &features, random: StdRng::seed_from_u64(0) }.delete_all()?;
         cluster.settle_flows()?;
-        Ok(Self { cluster, features: catalog::read(&cluster.lab.plan)?, baseline: Baseline::take(cluster)? })
+        Ok(Self { cluster, features, baseline: Baseline::take(cluster)? })
     }
 
     fn recover(&self) -> Result<()> {
@@ -82,12 +85,6 @@ impl<'a> Soak<'a> {
         })?;
         quiet_step("deletion", || {
             changes.delete_all()?;
-            wait_for("the objects to be deleted", PATIENCE * 2, || {
-                let left = changes::stored(cluster, &self.features)?;
-                Ok(if left.is_empty() { Look::Ready(()) } else { Look::NotYet(format!("{:?}", left.keys())) })
-            })?;
-            // The controller creates this Subnet for the first service link, and keeps it after the last.
-            cluster.kubectl(&["delete", "subnet", crds::service_link::SUBNET])?;
             self.baseline.wait_restored(cluster)
         })
     }

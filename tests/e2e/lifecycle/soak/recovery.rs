@@ -20,10 +20,13 @@ use super::{changes, servers};
 
 /// The kubelet waits up to five minutes before it restarts a container that failed while its node was cut off.
 const LIMIT: Duration = Duration::from_secs(360);
+/// Each look takes CPU time from the recovering cluster.
+const PAUSE: Duration = Duration::from_secs(2);
 
 pub(super) fn wait(cluster: &Cluster, features: &[Feature]) -> Result<()> {
     install::wait_ready(&cluster.lab)?;
     wait_for("every feature to work", LIMIT, || {
+        std::thread::sleep(PAUSE);
         let problems = problems(cluster, features)?;
         Ok(if problems.is_empty() { Look::Ready(()) } else { Look::NotYet(problems.join("\n")) })
     })?;
