@@ -73,3 +73,22 @@ async fn northd_survives_when_one_tenant_replaces_another() {
     ovn.sync();
     assert!(rig.has_router_port("new-new-pods").await && !rig.has_router_port("old-old-pods").await);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn northd_survives_the_deletion_of_a_router_whose_load_balancer_stays() {
+    let rig = Rig::new().await;
+    let ovn = Ovn::start(&rig.database);
+    // northd starts from scratch for a deleted router that still has its meters.
+    let controller = rig.start(&["--control-plane-rate=0"]).await;
+    rig.apply(json!({ "kind": "Vpc", "metadata": { "name": "old" }, "spec": {} }));
+    rig.settled(&controller).await;
+    ovn.nbctl(&["lb-add", "shared", "192.0.2.10:80", "10.50.0.2:80", "--", "lr-lb-add", "old", "shared"]);
+    ovn.in_one_pass(async {
+        rig.api.delete("/apis/kubeovn.io/v1/vpcs/old");
+        written(&rig, &ovn, ("Logical_Router", "old"), false).await;
+    })
+    .await;
+    eventually("the router is deleted", async || !rig.has_row("Logical_Router", "old").await).await;
+    ovn.sync();
+    assert!(rig.has_row("Load_Balancer", "shared").await);
+}

@@ -43,8 +43,12 @@ impl<'a> Ovn<'a> {
 
     /// Waits until northd has compiled what is in the database now.
     pub fn sync(&self) {
+        self.nbctl(&["--wait=sb", "sync"]);
+    }
+
+    pub fn nbctl(&self, command: &[&str]) {
         let database = format!("--db=unix:{}", self.northbound.socket().display());
-        let arguments = [&*database, TIMEOUT, "--wait=sb", "sync"];
+        let arguments = [&[&*database, TIMEOUT], command].concat();
         self.root.run("usr/bin/ovn-nbctl", self.southbound.directory(), &arguments).unwrap();
     }
 

@@ -3,6 +3,8 @@
 //! - A port group that is deleted and created again under its name vanishes from the southbound database, and
 //!   its ACLs then match nothing.
 //! - northd aborts if one switch is deleted and another created. Routers are handled by the same logic.
+//! - northd keeps the load balancers of a deleted router attached to its index, and crashes when it next reads them.
+//!   So a router loses its load balancers first. No release is known to fix this.
 //!
 //! The second change of such a pair waits behind a barrier: an increment of `NB_Global.nb_cfg`, which northd
 //! copies to `sb_cfg` when it has processed everything before it. Every node answers an increment with a write,
@@ -13,13 +15,14 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crds::ovn_release;
-use ovsdb::{Mutator, Operation, Row, RowChange};
+use ovsdb::{Mutator, Operation, Row, RowChange, Uuid, Value};
 
 use super::index::table_of;
 use crate::model::compiled::{RowKey, Table};
 
 /// It begins with 25.09, whose northd was not examined.
 const AFFECTED: Range<[u32; 3]> = [25, 9, 0]..[26, 3, 2];
+const BALANCERS: &str = "load_balancer";
 /// Beyond this many deleted port groups, their names are forgotten and any creation waits.
 const MAX_CHANGES: usize = 1024;
 /// The least time between two barriers. It bounds the writes that a tenant can cause on all nodes.
@@ -28,6 +31,17 @@ pub(super) const PAUSE_MS: u64 = 1000;
 /// The row that waiting groups are blocked on, so that a new `sb_cfg` wakes them.
 pub(super) fn global_key() -> RowKey {
     RowKey::new(Table::NbGlobal, ".")
+}
+
+pub(super) fn has_balancers(router: &Row) -> bool {
+    router.get(BALANCERS).is_some_and(|balancers| balancers.set_uuids().next().is_some())
+}
+
+pub(super) fn detach_balancers(router: Uuid) -> Operation {
+    Operation::update(Table::LogicalRouter.name())
+        .by_uuid(router)
+        .column(BALANCERS, Value::empty_set())
+        .build()
 }
 
 /// One half of such a pair. Only port groups conflict by name; for switches and routers it is empty.
@@ -45,6 +59,11 @@ impl Change {
 
     pub(super) fn deletion(table: Table, name: &str) -> Option<Self> {
         Self::new(table, name, false)
+    }
+
+    /// A router has lost its last load balancer.
+    fn detachment(router: &Row) -> Self {
+        Self { table: Table::LoadBalancer, name: router.uuid.to_string().into(), creates: false }
     }
 
     fn new(table: Table, name: &str, creates: bool) -> Option<Self> {
@@ -105,6 +124,8 @@ struct Barrier {
 #[derive(Default)]
 pub(super) struct Northd {
     affected: bool,
+    /// Whether it deletes routers without recomputing everything.
+    is_incremental: bool,
     /// Changes since the last barrier.
     recent: Changes,
     barrier: Option<Barrier>,
@@ -120,7 +141,14 @@ impl Northd {
             let (row, creates) = match (&change.old, &change.new) {
                 (None, Some(row)) => (row, true),
                 (Some(row), None) => (row, false),
-                _ => continue,
+                (Some(old), Some(new)) => {
+                    let is_router = *change.table == *Table::LogicalRouter.name();
+                    if is_router && has_balancers(old) && !has_balancers(new) {
+                        self.note(Change::detachment(new));
+                    }
+                    continue;
+                }
+                (None, None) => continue,
             };
             let name = row.str("name").unwrap_or_default();
             if let Some(change) = table_of(&change.table).and_then(|table| Change::new(table, name, creates))
@@ -134,6 +162,7 @@ impl Northd {
     pub(super) fn refresh(&mut self, global: &Row) {
         let version = global.map_get("options", "northd_internal_version").and_then(ovn_release::parse);
         self.affected = version.is_some_and(|version| AFFECTED.contains(&version));
+        self.is_incremental = version.is_some_and(|version| version >= AFFECTED.start);
         let reached = |column, barrier: &Barrier| global.i64(column) >= Some(barrier.cfg);
         // The increment failed, or the database was restored from a backup.
         if let Some(barrier) = self.barrier.take_if(|barrier| !reached("nb_cfg", barrier)) {
@@ -142,17 +171,24 @@ impl Northd {
         self.barrier.take_if(|barrier| reached("sb_cfg", barrier));
     }
 
-    /// Whether the running northd needs any of this.
+    /// Whether the running northd needs [`Self::holds`].
     pub(super) fn is_affected(&self) -> bool {
         self.affected
+    }
+
+    /// Whether the deletion of a router must wait, because northd may know it with load balancers.
+    pub(super) fn holds_router(&self, router: &Row) -> bool {
+        self.is_incremental && (has_balancers(router) || self.is_pending(&Change::detachment(router)))
+    }
+
+    fn is_pending(&self, change: &Change) -> bool {
+        self.recent.contains(change) || self.barrier.as_ref().is_some_and(|it| it.changes.contains(change))
     }
 
     /// Whether a change must wait. If it need not, it counts as made.
     pub(super) fn holds(&mut self, change: Change) -> bool {
         let other = change.opposite();
-        let pending = self.recent.contains(&other)
-            || self.barrier.as_ref().is_some_and(|barrier| barrier.changes.contains(&other));
-        let waits = other.delays_others() && pending;
+        let waits = other.delays_others() && self.is_pending(&other);
         // A waiting creation holds back further deletions, which could otherwise delay it forever.
         if !waits || change.creates {
             self.note(change);

@@ -9,7 +9,7 @@ use super::MEMBER_COLUMNS;
 use super::build::Builder;
 use super::diff;
 use super::index::child_column;
-use super::northd::{Change, global_key};
+use super::northd::{Change, detach_balancers, global_key, has_balancers};
 use super::pending::{Group, Item, Phase};
 use super::{Commit, InFlight, epoch};
 use crate::model::compiled::{Column, MemberFact, RowFact, RowKey, Table};
@@ -61,6 +61,8 @@ struct Planner<'a> {
     idle: Vec<Group>,
     /// Groups that wait for northd.
     held: BTreeSet<Group>,
+    /// Routers of those groups that lose their load balancers with the barrier.
+    detached: BTreeSet<Uuid>,
     now_ms: u64,
     /// The last closure ended at a new switch or router that must wait.
     gathering: bool,
@@ -89,6 +91,7 @@ impl Commit {
             size: 0,
             idle: Vec::new(),
             held: BTreeSet::new(),
+            detached: BTreeSet::new(),
             now_ms,
             gathering: false,
         };
@@ -100,7 +103,7 @@ impl Commit {
         }
         planner.queue();
         planner.cut();
-        let Planner { drafts, idle, held, .. } = planner;
+        let Planner { drafts, idle, held, detached, .. } = planner;
         self.datapaths.planned(now_ms);
         // Their difference vanished without a change to their own rows. Compare them again, or they would
         // stay pending forever.
@@ -118,7 +121,8 @@ impl Commit {
             && let Some(increment) = self.northd.start_barrier(now_ms, &global)
         {
             let flight = InFlight { groups: Vec::from_iter(held), after: BTreeSet::new(), barrier: true };
-            outputs.push(self.send(flight, vec![increment], token));
+            let operations = detached.into_iter().map(detach_balancers).chain([increment]).collect();
+            outputs.push(self.send(flight, operations, token));
         }
         outputs
     }
@@ -276,7 +280,7 @@ impl Planner<'_> {
             self.gathering = true;
             return Err(vec![(group.clone(), global_key())]);
         }
-        if self.waits_for_northd(&items) {
+        if self.waits_for_balancers(&items) || self.waits_for_northd(&items) {
             self.held.insert(group.clone());
             return Err(vec![(group.clone(), global_key())]);
         }
@@ -301,6 +305,20 @@ impl Planner<'_> {
         }
         together.push(group.clone());
         Ok(())
+    }
+
+    fn waits_for_balancers(&mut self, items: &[Item]) -> bool {
+        let mut waits = false;
+        for item in items {
+            if let Item::Stray(Table::LogicalRouter, uuid) = item
+                && let Some(router) = self.commit.index.row(Table::LogicalRouter, uuid)
+                && self.commit.northd.holds_router(router)
+            {
+                waits = true;
+                self.detached.extend(has_balancers(router).then_some(*uuid));
+            }
+        }
+        waits
     }
 
     fn waits_for_northd(&mut self, items: &[Item]) -> bool {

@@ -129,6 +129,26 @@ fn switches_are_not_created_and_deleted_in_one_pass_and_creations_go_first() {
 }
 
 #[test]
+fn a_router_is_deleted_only_after_northd_has_seen_it_without_load_balancers() {
+    for version in [AFFECTED, "26.09.0-21.8.0-84.12"] {
+        let mut bench = Bench::with_northd(version);
+        let [router, balancer] = [1, 2].map(ovsdb::Uuid::from_u128);
+        let insert = Operation::insert("Logical_Router").uuid(router).column("name", "old");
+        let insert = insert.column("external_ids", ids(&[("vendor", "kube-ovn")]));
+        bench.outside(&[
+            Operation::insert("Load_Balancer").uuid(balancer).column("name", "foreign").build(),
+            insert.column("load_balancer", Value::uuids([balancer])).build(),
+        ]);
+        bench.run();
+        let row = bench.commit.index.row(Table::LogicalRouter, &router).unwrap();
+        assert!(!crate::reconcile::commit::northd::has_balancers(row), "{version}");
+        while bench.confirm() {}
+        assert!(bench.commit.index.row(Table::LogicalRouter, &router).is_none(), "{version}");
+        assert_eq!((bench.commit.backlog(), bench.commit.counters().unconverged), ((0, 0, 0, 0), 0));
+    }
+}
+
+#[test]
 fn a_new_leader_assumes_that_northd_is_behind() {
     let mut bench = Bench::new();
     bench.set_version(AFFECTED);
