@@ -1,10 +1,12 @@
 //! Checks that the manual covers what the product has.
 #![allow(clippy::unwrap_used)]
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
 use controller_core::model::reasons::{KUBE_OVN_REASONS, OWN_REASONS};
+use serde_json::Value;
 
 fn read(file: &str) -> String {
     std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(file)).unwrap()
@@ -31,6 +33,55 @@ fn every_event_reason_of_the_controller_is_listed() {
     let reasons = KUBE_OVN_REASONS.iter().chain(OWN_REASONS);
     let missing: Vec<_> = reasons.filter(|reason| !page.contains(&format!("`{reason}`"))).collect();
     assert!(missing.is_empty(), "{missing:?}");
+}
+
+/// The numbers in the first column of the table of ports, with those within `A to B`.
+fn documented_ports() -> Vec<u64> {
+    let page = read("docs/start/requirements.md");
+    let cells = page.split_once("## Ports").unwrap().1.lines().filter_map(|line| line.split('|').nth(1));
+    let mut ports = Vec::new();
+    for cell in cells {
+        let numbers = Vec::from_iter(cell.split([' ', ',']).filter_map(|word| word.parse::<u64>().ok()));
+        match numbers[..] {
+            [first, last] if cell.contains(" to ") => ports.extend(first..=last),
+            _ => ports.extend(numbers),
+        }
+    }
+    ports
+}
+
+/// Adds the numbers of all fields named like `port`, `containerPort` or `targetPort`.
+fn collect_ports(value: &Value, ports: &mut BTreeSet<u64>) {
+    for (key, field) in value.as_object().into_iter().flatten() {
+        ports.extend(field.as_u64().filter(|_| key.to_lowercase().ends_with("port")));
+        collect_ports(field, ports);
+    }
+    value.as_array().into_iter().flatten().for_each(|item| collect_ports(item, ports));
+}
+
+#[test]
+fn every_port_that_the_chart_opens_on_a_node_is_listed() {
+    let weir = Path::new(env!("CARGO_BIN_EXE_manual-gen")).with_file_name("weir");
+    let values = concat!(env!("CARGO_MANIFEST_DIR"), "/features.yaml");
+    let output = Command::new(weir).args(["manifests", "--values", values]).output().unwrap();
+    let mut ports = BTreeSet::new();
+    for document in String::from_utf8(output.stdout).unwrap().split("\n---\n") {
+        let object: Value = serde_yaml_ng::from_str(document).unwrap();
+        let pod = &object["spec"]["template"]["spec"];
+        if pod["hostNetwork"] == true {
+            collect_ports(pod, &mut ports);
+        }
+        // The pinger is the only pod outside the host's network.
+        if object["kind"] == "Service" && object["metadata"]["name"] != "kube-ovn-pinger" {
+            for port in object["spec"]["ports"].as_array().unwrap() {
+                ports.extend(port["targetPort"].as_u64().or(port["port"].as_u64()));
+            }
+        }
+    }
+    assert!(ports.is_superset(&[6641, 10660, 10663, 10665, 10667].into()), "{ports:?}");
+    let documented = documented_ports();
+    ports.retain(|port| !documented.contains(port));
+    assert!(ports.is_empty(), "docs/start/requirements.md lacks {ports:?}");
 }
 
 #[test]
