@@ -2,6 +2,7 @@
 
 mod api_service;
 mod audit;
+mod ipfix;
 mod suggest;
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -28,7 +29,6 @@ use lab::progress::{Look, wait_for};
 use serde_json::json;
 
 const APP: &str = "example-flows";
-const IPFIX_VERSION: [u8; 2] = [0, 10];
 
 fn flows(cluster: &Cluster, options: &str) -> Result<Vec<Flow>> {
     let lines = ko(cluster, &format!("flows --no-follow -o json {options}"))?;
@@ -54,10 +54,8 @@ fn an_application_is_observed_audited_and_then_protected(cluster: &Cluster) -> R
     protect(cluster, &stranger)?;
     browser::run(cluster, "map.js")?;
 
-    let mut datagram = [0; 2];
-    socket.set_read_timeout(Some(Duration::from_secs(10)))?;
-    socket.recv(&mut datagram).context("the collector got nothing")?;
-    ensure!(datagram == IPFIX_VERSION, "{datagram:?}");
+    let record = ipfix::find(&socket, |record| record.get(&ipfix::DESTINATION_PORT) == Some(&8080))?;
+    ensure!(record[&ipfix::PROTOCOL] == 6 && record[&ipfix::PACKET_DELTA_COUNT] > 0, "{record:?}");
     counters(cluster)?;
     namespace.delete_pods(true)
 }
