@@ -76,7 +76,7 @@ impl Cluster {
     /// installed the flows. It does not wait for Kubernetes' own controllers, such as that of EndpointSlices.
     pub fn settle_flows(&self) -> Result<()> {
         crate::barrier::wait_for_controller(self)?;
-        self.in_central(&["ovn-nbctl", "--wait=hv", "--timeout=120", "sync"]).map(drop)
+        self.in_central(&["ovn-nbctl", "--no-leader-only", "--wait=hv", "--timeout=120", "sync"]).map(drop)
     }
 
     /// The PID, inside the node, of the process with that name.
