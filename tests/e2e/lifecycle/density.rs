@@ -34,7 +34,7 @@ fn pods_start_and_policies_open() -> Result<()> {
         |cluster| {
             let rows = [
                 ("Pod created until Ready", start_pods(cluster, "density", false)?),
-                ("The same with `hostNetwork`", start_pods(cluster, "control", true)?),
+                ("Pod with `hostNetwork` created until Ready", start_pods(cluster, "control", true)?),
                 ("Policy created until a connection succeeds", open_policies(cluster)?),
             ];
             println!("\n| workload | objects | p50 s | p99 s |\n|---|---|---|---|");

@@ -102,9 +102,9 @@ fn records(cluster: &Cluster) -> Result<Vec<String>> {
     let recorded = batch.items.iter().filter(|flow| flow.node == "n1").count() / 2;
     Ok(vec![
         format!("| Connections a second | {rate_off} | {rate_on} |"),
-        format!("| The same with `samplePercent: 1` | {rate_off} | {rate_sampled} |"),
+        format!("| Connections a second with `samplePercent: 1` | {rate_off} | {rate_sampled} |"),
         format!("| CPU µs per connection on one node: ovs-vswitchd | {:.0} | {:.0} |", cpu_off[0], cpu_on[0]),
-        format!("| The same: the daemon | {:.0} | {:.0} |", cpu_off[1], cpu_on[1]),
+        format!("| CPU µs per connection on one node: the daemon | {:.0} | {:.0} |", cpu_off[1], cpu_on[1]),
         format!(
             "| The daemon's resident MiB, at {recorded} records a second | {memory_off:.0} | {memory_on:.0} |"
         ),

@@ -35,7 +35,9 @@ impl Changes<'_> {
             Ok(if left.is_empty() { Look::Ready(()) } else { Look::NotYet(format!("{:?}", left.keys())) })
         })?;
         // The controller creates this Subnet for the first service link, and keeps it after the last.
-        self.cluster.kubectl(&["delete", "subnet", crds::service_link::SUBNET, "--ignore-not-found"]).map(drop)
+        self.cluster
+            .kubectl(&["delete", "subnet", crds::service_link::SUBNET, "--ignore-not-found"])
+            .map(drop)
     }
 
     pub(super) fn make(&mut self, count: usize) -> Result<()> {

@@ -29,9 +29,9 @@ pub(super) fn run(controller: &Program, figures: &mut Figures) -> Result<()> {
         rig.post((objects::NODES..1000).map(|node| vec![objects::node(node)])).await?;
         rig.settle().await?;
         add_chassis(&rig.ovn.southbound, 1..1000)?;
-        figures.add("The same with 999 tunnels", plug(&chassis, &components).await?);
+        figures.add("A new port with 999 tunnels, ms", plug(&chassis, &components).await?);
         chassis.vsctl("set Open_vSwitch . external_ids:ovn-enable-flow-based-tunnels=true")?;
-        figures.add("The same with `flowBasedTunnels`", plug(&chassis, &components).await?);
+        figures.add("A new port with `flowBasedTunnels`, ms", plug(&chassis, &components).await?);
         Ok(())
     })
     .map(drop)
