@@ -42,11 +42,12 @@ RIG = WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_LAB_PROGRAM=$(LAB)
 # Selected together, so that their benchmarks share one build of the dependencies.
 NODE_CRATES := -p daemon -p gateway
 LIFECYCLE := test-start test-ha test-nodes test-overload test-upgrade test-migrate test-platforms test-versions test-package test-secondary test-kubevirt test-interconnection test-storage test-dpdk
+SOAKS := soak-faults soak-memory soak-planted
 export CARGO_TERM_COLOR ?= never
 # An error's context says where it arose; a backtrace would bury it.
 export RUST_LIB_BACKTRACE ?= 0
 
-.PHONY: $(LIFECYCLE) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-sriov bench-dpdk test-datapath test-ipvs test-ipsec test-evpn test-kubeadm test-cilium build check-unit doctests site list-parts qualify advisories
+.PHONY: $(LIFECYCLE) $(SOAKS) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-sriov bench-dpdk test-datapath test-ipvs test-ipsec test-evpn test-kubeadm test-cilium build check-unit doctests site list-parts qualify advisories
 .PHONY: bench-programs release image image-dpdk help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-rows bench-data-plane bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-cluster soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
@@ -97,7 +98,7 @@ list-parts:
 	@echo $(addprefix test-,$(PARTS))
 
 qualify: ## Run every test, conformance suite and soak-cluster, or ONLY some, and record the results; resumes. See docs/design/releasing.md
-	@scripts/qualify.sh 'test $(addprefix test-,$(PARTS)) $(addprefix conformance-,$(SUITE)) soak-cluster' '$(ONLY)'
+	@scripts/qualify.sh 'test $(addprefix test-,$(PARTS)) $(addprefix conformance-,$(SUITE)) $(SOAKS)' '$(ONLY)'
 
 advisories: bootstrap ## Check the dependencies against the RustSec database; needs the internet
 	@scripts/check-deps.sh advisories
@@ -265,8 +266,10 @@ bench-ovsdb: $(LAB) tools ## Compare the OVSDB client with ovn-nbctl and Python;
 
 soak: soak-cluster soak-ovsdb soak-cni soak-controller soak-isolation soak-e2e shim-arm64 ## All long-running tests, and the arm64 build
 
-soak-cluster: $(LAB) tools ## Random changes and faults on three nodes with every feature on (WEIR_SOAK_SEEDS="1 2 3 4 5")
-	@$(NEXTEST) --profile lab --test lifecycle --no-capture soak::
+soak-cluster: $(SOAKS) ## Random changes and faults on three nodes with every feature on (WEIR_SOAK_SEEDS="1 2 3 4 5")
+
+$(SOAKS): soak-%: $(LAB) tools
+	@$(NEXTEST) --profile lab --test lifecycle --no-capture soak::$*
 
 soak-ovsdb: $(LAB) tools ## The OVSDB client on real clusters (WEIR_LEADER_CHANGES=200, WEIR_CUTS=40, ...)
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test -p ovsdb --tests --no-fail-fast -- --ignored --nocapture --test-threads=1 soak_

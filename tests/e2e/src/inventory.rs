@@ -72,6 +72,12 @@ impl Inventory {
         self
     }
 
+    /// Drops the rows and IP objects of these pods, each given as `NAME.NAMESPACE`.
+    pub fn without_pods(mut self, pods: &[String]) -> Self {
+        self.0.values_mut().for_each(|entries| entries.retain(|entry| !pods.contains(entry)));
+        self
+    }
+
     /// The entries that are in only one of the two snapshots.
     pub fn differences(&self, after: &Self) -> Vec<String> {
         let mut differences = Vec::new();

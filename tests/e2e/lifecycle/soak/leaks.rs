@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
-use e2e::cluster::{Cluster, PATIENCE};
+use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
 use e2e::inventory::Inventory;
+use lab::api;
 use lab::progress::{Look, say, wait_for};
 use serde_json::Value;
 
@@ -30,7 +31,11 @@ impl Baseline {
             let output = cluster.sh(&node, script)?;
             lines.extend(output.lines().map(|line| format!("{}: {line}", node.name)));
         }
-        Ok(Self { inventory: Inventory::take(cluster)?.lasting(), lines })
+        // Faults and upgrades replace these under new names.
+        let pods = api::list(&cluster.lab, &format!("/api/v1/namespaces/{SYSTEM}/pods"))?;
+        let pods =
+            Vec::from_iter(pods.iter().map(|pod| format!("{}.{SYSTEM}", api::text(pod, "/metadata/name"))));
+        Ok(Self { inventory: Inventory::take(cluster)?.lasting().without_pods(&pods), lines })
     }
 
     pub(super) fn wait_restored(&self, cluster: &Cluster) -> Result<()> {

@@ -132,7 +132,7 @@ fn seeds() -> Result<Vec<u64>> {
 }
 
 #[test]
-fn with_faults() -> Result<()> {
+fn faults_and_changes_break_nothing() -> Result<()> {
     let seeds = seeds()?;
     with_lab("soak", create_lab, |cluster| {
         let soak = Soak::new(cluster)?;
@@ -144,7 +144,7 @@ fn with_faults() -> Result<()> {
 }
 
 #[test]
-fn without_faults() -> Result<()> {
+fn memory_does_not_grow() -> Result<()> {
     let seed = seeds()?[0];
     with_lab("soak", create_lab, |cluster| Soak::new(cluster)?.without_faults(seed))
 }
