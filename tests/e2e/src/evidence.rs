@@ -64,7 +64,7 @@ pub(crate) fn finish(lab: &Lab, failed: bool) {
 }
 
 fn draft(lab: &Lab) -> PathBuf {
-    lab.path(&format!("run/evidence-{}", std::process::id()))
+    lab.path(format!("run/evidence-{}", std::process::id()))
 }
 
 fn snapshot(lab: &Lab, folder: &Path) -> Result<()> {
