@@ -34,6 +34,17 @@ pub fn pod_key(provider: &str, name: &str) -> String {
     format!("{provider}.kubernetes.io/{name}")
 }
 
+/// Whether a namespace with this value of [`ISOLATION_LABEL`] is restricted. A misspelt value restricts it.
+///
+/// ```
+/// use crds::keys::is_restricted;
+/// assert!(is_restricted(Some("restricted")) && is_restricted(Some("privilged")));
+/// assert!(!is_restricted(Some("privileged")) && !is_restricted(None));
+/// ```
+pub fn is_restricted(isolation: Option<&str>) -> bool {
+    isolation.is_some_and(|level| level != "privileged")
+}
+
 /// Key of a node annotation or label about a provider network:
 /// `<network>.provider-network.kubernetes.io/<name>`.
 pub fn provider_network_key(network: &str, name: &str) -> String {

@@ -36,14 +36,12 @@ impl Reader {
             }
         };
         let object: Namespace = serde_json::from_slice(&body).map_err(|_| StatusCode::BAD_GATEWAY)?;
+        let isolation = object.labels().get(crds::keys::ISOLATION_LABEL).map(String::as_str);
         Ok(Some(Self {
             namespace: name.into(),
             uid: object.uid().unwrap_or_default(),
             created: object.creation_timestamp().map_or(0, |time| time.0.as_second()),
-            restricted: object
-                .labels()
-                .get(crds::keys::ISOLATION_LABEL)
-                .is_some_and(|value| value != "privileged"),
+            restricted: crds::keys::is_restricted(isolation),
         }))
     }
 

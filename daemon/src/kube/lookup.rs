@@ -78,7 +78,7 @@ impl PodLookup {
         let namespaces = Api::all_with(self.client.clone(), &resource("", "v1", "Namespace", "namespaces"));
         let found = self.get(namespaces, namespace, |object| {
             let level = object["metadata"]["labels"][crds::keys::ISOLATION_LABEL].as_str();
-            Ok(level.is_some_and(|level| level != "privileged"))
+            Ok(crds::keys::is_restricted(level))
         });
         Ok(found.await.map_err(|error| KubeError::new("get the namespace", error))?.unwrap_or(true))
     }

@@ -134,9 +134,8 @@ fn subnets<'a>(
 /// Also lets namespaces share the addresses of a pool in which they already do.
 fn check_services(objects: &Objects, old: &[Pool], new: &mut [Pool], findings: &mut Findings) {
     let is_restricted = |namespace: &str| {
-        objects
-            .of_kind("Namespace")
-            .any(|it| name(it) == namespace && it["metadata"]["labels"][keys::ISOLATION_LABEL].is_string())
+        let object = objects.of_kind("Namespace").find(|it| name(it) == namespace);
+        keys::is_restricted(object.and_then(|it| it["metadata"]["labels"][keys::ISOLATION_LABEL].as_str()))
     };
     let mut first_users = BTreeMap::new();
     for service in objects.of_kind("Service") {

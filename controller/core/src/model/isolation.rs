@@ -82,9 +82,9 @@ pub(crate) struct Profile {
 
 impl Profile {
     pub(crate) fn of(meta: &Meta) -> Self {
-        let level = meta.labels.get(keys::ISOLATION_LABEL);
+        let level = meta.labels.get(keys::ISOLATION_LABEL).map(|level| &**level);
         Self {
-            restricted: level.filter(|level| &***level != "privileged").map(|_| meta.labels.clone()),
+            restricted: keys::is_restricted(level).then(|| meta.labels.clone()),
             conntrack_limit: meta.annotations.get(keys::CONNTRACK_LIMIT).cloned(),
             audit: super::port_options::flag(&meta.annotations, keys::AUDIT).map(|flag| flag.map_err(drop)),
         }
