@@ -94,9 +94,13 @@ impl Core {
             });
         let events = facts.events.iter().filter(|event| event.warning && event.object == reference);
         let awaits_class = self.world.stores().class(&reference.namespace).is_none();
+        // If the watch has not yet delivered the deletion of an object with this name, that one would count as a rival.
+        let stored = self.world.stores().object(&reference);
+        let replaces = stored.is_some_and(|stored| stored.meta().uid != object.meta().uid);
         for (reason, message) in conditions.chain(events.map(|event| (&event.reason, &event.message))) {
             let severity = match &**reason {
                 "Pending" | "LoadBalancerNotAnnounced" => continue,
+                "Conflict" | "QuotaExceeded" if replaces => continue,
                 "InvalidSpec" if facts.inherited_problem.as_ref() == Some(message) => Severity::OutOfOrder,
                 "NotAllowed" if awaits_class => Severity::OutOfOrder,
                 "Conflict" if has_derived_vpc(object) => Severity::OutOfOrder,

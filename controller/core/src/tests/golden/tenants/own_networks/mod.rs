@@ -125,6 +125,20 @@ fn a_refused_network_generates_nothing(
 }
 
 #[test]
+fn the_webhook_does_not_take_a_deleted_namesake_for_a_rival() {
+    let mut bench = with_class();
+    network(&mut bench, "a/main", json!({ "cidr": CIDR }));
+    let refusals = |name: &str| {
+        let metadata = json!({ "name": name, "namespace": "a", "uid": "new", "creationTimestamp": "9999-01-01T00:00:00Z" });
+        let text = json!({ "metadata": metadata, "spec": { "cidr": CIDR } }).to_string();
+        let object = decode(Kind::TENANT_NETWORK, &text);
+        bench.core().review(None, Some(&object)).refusals
+    };
+    assert_eq!(refusals("other"), ["TenantNetwork main is already the primary network of the namespace"]);
+    assert_eq!(refusals("main"), [""; 0]);
+}
+
+#[test]
 fn each_quota_holds_for_one_namespace() {
     let mut bench = with_class();
     let secondary = json!({ "cidr": CIDR, "role": "Secondary", "external": true });
