@@ -83,7 +83,9 @@ impl World {
         if !self.namespaces.contains_key(namespace) {
             return RequestState::Wait;
         }
-        let refusal = |subnet: &Arc<str>| self.refusal(namespace, pod, subnet);
+        let refusal = |subnet: &Arc<str>| {
+            self.refusal(namespace, pod, subnet).or_else(|| self.stores().abandonment(subnet))
+        };
         // Further subnets are only places to look for a static address, or to go when the first is full.
         let first = request.subnets.first().and_then(refusal);
         let inherited = from.as_ref().and_then(|from| refusal(&self.ipam.lease(from)?.subnet));

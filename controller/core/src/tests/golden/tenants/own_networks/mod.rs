@@ -138,6 +138,20 @@ fn the_webhook_does_not_take_a_deleted_namesake_for_a_rival() {
     assert_eq!(refusals("main"), [""; 0]);
 }
 
+/// A pod in the old network would keep the new one waiting for as long as it runs.
+#[test]
+fn a_pod_that_is_created_while_a_network_is_replaced_joins_the_new_one() {
+    let mut bench = with_class();
+    let main = network(&mut bench, "a/main", json!({ "cidr": CIDR }));
+    let old_subnet = field(&bench, &main, "subnet");
+    bench.api.delete(&main, 0);
+    bench.api.create(&main, json!({ "spec": { "cidr": CIDR, "dns": false } })).unwrap();
+    let pod = start(&mut bench, "a", "new");
+    assert_ready(&bench, &main);
+    assert_ne!(field(&bench, &main, "subnet"), old_subnet);
+    assert_eq!(field(&bench, &main, "subnet"), subnet_of(&bench, &pod).unwrap());
+}
+
 #[test]
 fn each_quota_holds_for_one_namespace() {
     let mut bench = with_class();
