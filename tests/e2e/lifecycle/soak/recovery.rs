@@ -66,6 +66,7 @@ impl Presence<'_> {
 
 fn problems(cluster: &Cluster, features: &[Feature]) -> Result<Vec<String>> {
     let stored = changes::stored(cluster, features)?;
+    delete_pods_of_replaced_networks(cluster, &stored)?;
     let mut problems = Vec::new();
     let mut paths = Vec::new();
     for feature in features {
@@ -92,6 +93,18 @@ fn problems(cluster: &Cluster, features: &[Feature]) -> Result<Vec<String>> {
         });
         Ok(Vec::from_iter(checks).into_iter().filter_map(|check| check.join().unwrap()).collect())
     })
+}
+
+/// Pods that outlive their TenantNetwork keep its successor waiting, whose condition asks for their deletion.
+fn delete_pods_of_replaced_networks(cluster: &Cluster, stored: &BTreeMap<String, Value>) -> Result<()> {
+    for network in stored.values().filter(|object| object["kind"] == "TenantNetwork") {
+        let mut conditions = network["status"]["conditions"].as_array().into_iter().flatten();
+        if conditions.any(|condition| condition["reason"] == "InUse") {
+            let namespace = api::text(network, "/metadata/namespace");
+            cluster.kubectl(&["delete", "pods", "--all", "--wait=false", "--namespace", namespace])?;
+        }
+    }
+    Ok(())
 }
 
 fn unready(object: &Value) -> Option<String> {
