@@ -10,12 +10,12 @@
 //! A `passthru` macvlan on the prepared port would avoid the move (about 10 ms per ADD in all), but the pod would
 //! have no veth, which chained plugins expect, and would depend on the daemon's namespace for life.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use cni::api::{CniRequest, PLUGIN_TYPE};
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, OwnedMutexGuard};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -66,8 +66,15 @@ pub struct Prepared {
 #[derive(Default)]
 struct Inner {
     slots: HashMap<String, (Arc<tokio::sync::Mutex<Slot>>, Instant)>,
-    /// Pods for which no port will be prepared again.
-    done: HashSet<String>,
+    /// Pods for which no port will be prepared again, and since when.
+    done: HashMap<String, Instant>,
+}
+
+impl Inner {
+    /// Forgets the pods that are gone. An ADD can come before the watch shows its pod, so recent ones stay.
+    fn forget_gone(&mut self, now: Instant, exists: impl Fn(&str) -> bool) {
+        self.done.retain(|uid, since| exists(uid) || now.duration_since(*since) < WAIT);
+    }
 }
 
 impl std::fmt::Debug for Prepared {
@@ -96,10 +103,23 @@ impl Prepared {
             .await
     }
 
+    /// Creates a pod's slot. It is locked before an ADD can see it: an ADD that found it empty would create a second
+    /// port, and ovn-controller would bind either one.
+    fn reserve(&self, uid: &str) -> Option<OwnedMutexGuard<Slot>> {
+        let mut inner = self.inner();
+        if inner.slots.len() >= CAP || inner.slots.contains_key(uid) || inner.done.contains_key(uid) {
+            return None;
+        }
+        let slot = Arc::<tokio::sync::Mutex<Slot>>::default();
+        let guard = slot.clone().try_lock_owned().ok()?;
+        inner.slots.insert(uid.to_owned(), (slot, Instant::now()));
+        Some(guard)
+    }
+
     /// Takes a pod's slot and prevents another from being created.
     fn take(&self, uid: &str) -> Option<Arc<tokio::sync::Mutex<Slot>>> {
         let mut inner = self.inner();
-        inner.done.insert(uid.to_owned());
+        inner.done.insert(uid.to_owned(), Instant::now());
         inner.slots.remove(uid).map(|(slot, _)| slot)
     }
 }
@@ -108,13 +128,14 @@ impl Plugger {
     /// Claims the prepared port if it matches `target`, waiting for one that is being created.
     pub(super) async fn claim(&self, target: &Target<'_>) -> Option<String> {
         let uid = &target.wanted.pod_uid;
-        if target.interface.name != INTERFACE || target.wanted.provider != crds::keys::DEFAULT_PROVIDER {
+        if target.wanted.provider != crds::keys::DEFAULT_PROVIDER {
             return None;
         }
         let slot = self.prepared.take(uid)?;
         let made = slot.lock().await.0.take()?;
         let port = names::prepared_nic(uid, INTERFACE);
-        if made == Shape::of(target) && target.wanted.nic == NicKind::Veth && !target.detect {
+        let is_plain = target.interface.name == INTERFACE && target.wanted.nic == NicKind::Veth;
+        if is_plain && made == Shape::of(target) && !target.detect {
             return Some(port);
         }
         self.take_away(&port).await;
@@ -160,9 +181,9 @@ impl Plugger {
                 .collect();
             let dropped: Vec<_> =
                 gone.into_iter().filter_map(|uid| Some((inner.slots.remove(&uid)?.0, uid))).collect();
-            inner.done.extend(dropped.iter().map(|(_, uid)| uid.clone()));
+            inner.done.extend(dropped.iter().map(|(_, uid)| (uid.clone(), now)));
             if pods.synced {
-                inner.done.retain(|uid| by_uid.contains_key(uid.as_str()));
+                inner.forget_gone(now, |uid| by_uid.contains_key(uid));
             }
             (dropped, inner.slots.values().map(|(_, since)| *since + WAIT).min())
         };
@@ -177,7 +198,7 @@ impl Plugger {
         let view = self.ovs.view();
         let due: Vec<(String, CniRequest, DesiredInterface)> = by_uid
             .iter()
-            .filter(|(uid, _)| wanted_still(uid) && !self.prepared.inner().done.contains(**uid))
+            .filter(|(uid, _)| wanted_still(uid) && !self.prepared.inner().done.contains_key(**uid))
             .filter_map(|(uid, pod)| self.due(uid, pod))
             .filter(|(uid, _, wanted)| {
                 let taken = is_taken(&view, wanted) && !self.prepared.inner().slots.contains_key(uid);
@@ -187,19 +208,8 @@ impl Plugger {
             .collect();
         let mut next = next;
         let work = due.iter().filter_map(|(uid, request, wanted)| {
-            let slot = {
-                let mut inner = self.prepared.inner();
-                if inner.slots.len() >= CAP || inner.slots.contains_key(uid) || inner.done.contains(uid) {
-                    return None;
-                }
-                let slot = Arc::<tokio::sync::Mutex<Slot>>::default();
-                inner.slots.insert(uid.clone(), (slot.clone(), Instant::now()));
-                slot
-            };
-            // Lock before starting, so that a claim waits for the result.
-            let guard = slot.try_lock_owned().ok()?;
+            let mut guard = self.prepared.reserve(uid)?;
             Some(async move {
-                let mut guard = guard;
                 match self.make_ready(request, wanted).await {
                     Ok(made) => guard.0 = made,
                     Err(error) => {
@@ -331,5 +341,36 @@ pub async fn run(plugger: Arc<Plugger>, cancel: CancellationToken) {
             changed = ips.changed() => if changed.is_err() { return },
             () = idle => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_add_never_finds_the_slot_of_a_port_in_preparation_unlocked() {
+        for _ in 0..2000 {
+            let prepared = Prepared::default();
+            std::thread::scope(|scope| {
+                let preparation = scope.spawn(|| prepared.reserve("uid"));
+                while prepared.waiting() == 0 {
+                    std::thread::yield_now();
+                }
+                assert!(prepared.take("uid").unwrap().try_lock().is_err());
+                assert!(preparation.join().unwrap().is_some());
+            });
+        }
+    }
+
+    #[test]
+    fn no_port_is_prepared_after_an_add_that_came_before_the_watch() {
+        let prepared = Prepared::default();
+        assert!(prepared.take("uid").is_none());
+        prepared.inner().forget_gone(Instant::now(), |_| false);
+        assert!(prepared.reserve("uid").is_none());
+
+        prepared.inner().forget_gone(Instant::now() + WAIT, |_| false);
+        assert!(prepared.inner().done.is_empty());
     }
 }
