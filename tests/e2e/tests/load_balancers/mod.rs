@@ -35,6 +35,15 @@ fn example(cluster: &Cluster) -> Result<Manifest<'_>> {
     )
 }
 
+/// The last address of the example's pool, in the cluster's first family.
+fn last_address(cluster: &Cluster) -> Result<IpAddr> {
+    let plan = &cluster.lab.plan;
+    match plan.primary(Net::Management, 243) {
+        IpAddr::V6(_) => Ok(format!("{}f3", plan.v6(Net::Management, 0)).parse()?),
+        ipv4 => Ok(ipv4),
+    }
+}
+
 /// Creates another Service for the pods `web`.
 fn service(cluster: &Cluster, namespace: &str, name: &str, changes: &Value) -> Result<()> {
     let mut service = json!({
@@ -76,7 +85,7 @@ fn a_service_gets_addresses_that_the_outside_host_reaches(cluster: &Cluster) -> 
     edit(json!({"loadBalancerSourceRanges": Vec::from_iter(allowed)}))?;
     expect_page(cluster, &Source::Outside, &ips, &web.name)?;
 
-    let last = cluster.lab.plan.primary(Net::Management, 243);
+    let last = last_address(cluster)?;
     service(cluster, EXAMPLE, "foreign", &json!({"spec": {"loadBalancerClass": "example.com/other"}}))?;
     service(cluster, EXAMPLE, "fixed", &json!({"spec": {"loadBalancerIP": last}}))?;
     ensure!(addresses(cluster, EXAMPLE, "fixed")?.contains(&last), "loadBalancerIP is ignored");
