@@ -140,6 +140,11 @@ async fn soak_standalone() {
     standalone(from_env("WEIR_STEPS", 20_000), from_env("WEIR_SEED", 4)).await;
 }
 
+fn has_colour(mirror: &Mirror) -> bool {
+    let switches = mirror.replica.as_ref().unwrap().table("Logical_Switch").unwrap();
+    switches.layout().position("colour").is_some()
+}
+
 /// The schema changes and changes back while transactions are under way.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn conversions_under_load_lose_and_double_nothing() {
@@ -169,10 +174,11 @@ async fn conversions_under_load_lose_and_double_nothing() {
         tokio::task::block_in_place(|| cluster.member(leader).convert(DATABASE, next)).unwrap();
         (0..3).for_each(|_| writer.submit(load.transaction()));
         writer.answers().await;
+        // Equal rows do not show that the conversion has arrived: the table may be empty.
+        writer.until("the converted schema", |writer| has_colour(writer) == (round % 2 == 0)).await;
         writer.settle(|| leader_dump(&mut cluster)).await;
         reader.settle(|| leader_dump(&mut cluster)).await;
-        let switches = writer.replica.as_ref().unwrap().table("Logical_Switch").unwrap();
-        assert_eq!(switches.layout().position("colour").is_some(), round % 2 == 0);
+        assert_eq!(has_colour(&writer), round % 2 == 0);
     }
     writer.summary("conversions");
     reader.summary("follows unchanged tables");

@@ -295,10 +295,12 @@ impl Mirror {
             self.drain();
             let real = tokio::task::block_in_place(&mut dump);
             self.counts.dumps += 1;
+            // Read before the events, so that they include the load that made the session synced.
+            let synced = self.session.state().synced;
             self.drain();
             if let (Some(real), Some(replica)) = (&real, &self.replica)
                 && followed_differences(replica, real) == 0
-                && self.session.state().synced
+                && synced
             {
                 let missing: Vec<_> = self.acknowledged.iter().filter(|&&n| !has(replica, n)).collect();
                 assert!(missing.is_empty(), "acknowledged writes are lost: {missing:?}");
