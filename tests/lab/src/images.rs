@@ -256,7 +256,8 @@ pub fn archive_with(cache: &Cache, programs: &Programs, ovn: Option<&Ovn>, image
                 packages.install_in_image(&buildah, image)?;
             }
             buildah.save(image, draft)?;
-            // Prune the layers of earlier builds; those in use stay cached.
+            // Prune the containers and layers of earlier builds; the layers in use stay cached.
+            let _ = buildah.command(["rm", "--all"]).output();
             let _ = buildah.command(["rmi", "--prune"]).output();
             Ok(())
         })
