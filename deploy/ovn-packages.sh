@@ -14,7 +14,7 @@ mkdir -p "$output"
 install_tools() {
   apt-get update --error-on=any
   DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends autoconf automake dpkg-dev gcc libc6-dev \
-    libcap-ng-dev libssl-dev libtool libunbound-dev make pkgconf python3 xz-utils
+    libcap-ng-dev libssl-dev libtool libunbound-dev make patch pkgconf python3 xz-utils
   eval "$(DEB_BUILD_MAINT_OPTIONS=hardening=+all DEB_CFLAGS_MAINT_STRIP=-g dpkg-buildflags --export=sh)"
 }
 
@@ -33,6 +33,40 @@ correct_count() {
   sed -i "$faulty_function s/^}/    db->n_elems = dynamic_bitmap_count1(db);\n}/" /ovn/lib/ovn-util.h
 }
 
+# When a load balancer loses an IP, northd removes it from the router's IPs, even if another load balancer of that router
+# has it too. The router then stops answering ARP and ND for it. This patch adds the IPs of the others again. It leaves out
+# load balancer groups, which Weir does not use.
+patch_router_ips() {
+  patch --forward --batch --silent --fuzz=0 "$@" /ovn/northd/en-lr-stateful.c <<'END'
+@@ -267,6 +267,18 @@
+             remove_lrouter_lb_reachable_ips(lr_stateful_rec, lb->neigh_mode,
+                                             &clb->deleted_vips_v4,
+                                             &clb->deleted_vips_v6);
++            if (!sset_is_empty(&clb->deleted_vips_v4)
++                || !sset_is_empty(&clb->deleted_vips_v6)) {
++                for (size_t i = 0; i < od->nbr->n_load_balancer; i++) {
++                    const struct ovn_lb_datapaths *other =
++                        ovn_lb_datapaths_find(input_data.lb_datapaths_map,
++                            &od->nbr->load_balancer[i]->header_.uuid);
++                    ovs_assert(other);
++                    build_lrouter_lb_ips(lr_stateful_rec->lb_ips, other->lb);
++                    build_lrouter_lb_reachable_ips(lr_stateful_rec, od,
++                                                   other->lb);
++                }
++            }
+             add_neigh_ips_to_lrouter(lr_stateful_rec, od, lb->neigh_mode,
+                                      &clb->inserted_vips_v4,
+                                      &clb->inserted_vips_v6);
+END
+}
+
+drops_router_ips() { patch_router_ips --dry-run >/dev/null; }
+
+correct_source() {
+  if miscounts_groups; then correct_count; fi
+  if drops_router_ips; then patch_router_ips; fi
+}
+
 configure_source() { autoreconf --force --install && ./configure "${configure[@]}" "$@"; }
 
 # Automake generates headers only for its default target.
@@ -44,8 +78,8 @@ make_only() {
 
 replace_northd() {
   dpkg-source --extract "$input"/source/ovn_*.dsc /ovn
-  miscounts_groups || return 0
-  correct_count
+  miscounts_groups || drops_router_ips || return 0
+  correct_source
   dpkg-deb --extract "$input"/source/openvswitch-source_*.deb /unpacked
   mv /unpacked/usr/src/openvswitch /ovs
   cd /ovs
@@ -61,7 +95,7 @@ replace_northd() {
   dpkg-deb --raw-extract "$output"/ovn-central_*.deb /package
   rm "$output"/ovn-central_*.deb
   install --strip northd/ovn-northd /package/usr/bin/ovn-northd
-  sed -i '/^Version:/ s/$/+weir1/' /package/DEBIAN/control
+  sed -i '/^Version:/ s/$/+weir2/' /package/DEBIAN/control
   (cd /package && find usr -type f -exec md5sum {} + >DEBIAN/md5sums)
   dpkg-deb --build /package "$output"
 }
@@ -71,7 +105,7 @@ compile_archives() {
   mkdir -p /ovn /ovs /package/DEBIAN
   tar -xf "$input"/ovn[-_]*.tar* -C /ovn --strip-components=1
   tar -xf "$input"/o*vs*[-_]*.tar* -C /ovs --strip-components=1
-  if miscounts_groups; then correct_count; fi
+  correct_source
   cd /ovs
   configure_source
   make "$jobs"

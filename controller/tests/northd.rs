@@ -98,17 +98,13 @@ async fn northd_survives_the_deletion_of_a_router_whose_load_balancer_stays() {
 async fn a_vip_that_two_networks_share_brings_no_other_vip_along() {
     let rig = Rig::new().await;
     let ovn = Ovn::start(&rig.database);
-    let run = |line: &str| {
-        ovn.nbctl(&Vec::from_iter(line.split(' ')));
-        ovn.sync();
-    };
-    run("ls-add first -- ls-add second -- ls-add tenant");
-    run("lb-add cluster 10.96.0.10:53 10.16.0.10:53 udp");
-    run("lb-add cluster 10.96.0.20:53 10.16.0.20:53 udp");
-    run("lb-add own 10.96.0.30:53 10.50.0.30:53 udp");
-    run("ls-lb-add first cluster -- ls-lb-add second cluster -- ls-lb-add tenant own");
+    ovn.apply("ls-add first -- ls-add second -- ls-add tenant");
+    ovn.apply("lb-add cluster 10.96.0.10:53 10.16.0.10:53 udp");
+    ovn.apply("lb-add cluster 10.96.0.20:53 10.16.0.20:53 udp");
+    ovn.apply("lb-add own 10.96.0.30:53 10.50.0.30:53 udp");
+    ovn.apply("ls-lb-add first cluster -- ls-lb-add second cluster -- ls-lb-add tenant own");
 
-    run("lb-add own 10.96.0.10:53 10.50.0.10:53 udp");
+    ovn.apply("lb-add own 10.96.0.10:53 10.50.0.10:53 udp");
     let backends = |switch: &str| {
         let flows = ovn.logical_flows(switch);
         let known = ["10.16.0.10", "10.16.0.20", "10.50.0.10", "10.50.0.30"];
@@ -116,4 +112,38 @@ async fn a_vip_that_two_networks_share_brings_no_other_vip_along() {
     };
     assert_eq!(backends("tenant"), ["10.50.0.10", "10.50.0.30"]);
     assert_eq!(backends("first"), ["10.16.0.10", "10.16.0.20"]);
+}
+
+/// These are the rows of two DNAT rules on one EIP, of which one moves to another EIP. Debian's northd fails this;
+/// `deploy/ovn-packages.sh` corrects it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_router_answers_for_an_ip_until_its_last_load_balancer_leaves_it() {
+    let rig = Rig::new().await;
+    let ovn = Ovn::start(&rig.database);
+    ovn.apply("lr-add tenant -- lrp-add tenant uplink 02:00:00:00:00:01 192.0.2.1/24");
+    ovn.apply("ls-add outside -- lsp-add outside peer -- lsp-set-type peer router");
+    ovn.apply("lsp-set-addresses peer router -- lsp-set-options peer router-port=uplink");
+    ovn.apply("lb-add web 192.0.2.10:80 10.50.0.2:80 -- lr-lb-add tenant web");
+    ovn.apply("lb-add ssh 192.0.2.10:22 10.50.0.3:22 -- lr-lb-add tenant ssh");
+    let answers = |ip: &str| {
+        let request = format!(
+            "inport == \"uplink\" && eth.src == 02:00:00:00:00:02 && eth.dst == ff:ff:ff:ff:ff:ff \
+             && arp.op == 1 && arp.sha == 02:00:00:00:00:02 && arp.spa == 192.0.2.2 && arp.tpa == {ip}"
+        );
+        ovn.trace("tenant", &request).contains("arp.op = 2")
+    };
+    assert!(answers("192.0.2.10"));
+    assert!(!answers("192.0.2.11"));
+
+    ovn.apply(r#"set Load_Balancer ssh vips={"192.0.2.11:22"="10.50.0.3:22"}"#);
+    // The northd of Debian's stable suite is not corrected, so it needs the manual's remedy.
+    if std::env::var("WEIR_OVN").is_ok_and(|setting| setting == "stable") {
+        ovn.recompute();
+    }
+    assert!(answers("192.0.2.10"));
+    assert!(answers("192.0.2.11"));
+
+    ovn.apply(r#"set Load_Balancer web vips={"192.0.2.11:80"="10.50.0.2:80"}"#);
+    assert!(!answers("192.0.2.10"));
+    assert!(answers("192.0.2.11"));
 }

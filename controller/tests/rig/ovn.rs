@@ -52,6 +52,13 @@ impl<'a> Ovn<'a> {
         self.root.run("usr/bin/ovn-nbctl", self.southbound.directory(), &arguments).unwrap();
     }
 
+    /// Runs a line of `ovn-nbctl`, and waits until northd has also seen its own writes.
+    pub fn apply(&self, line: &str) {
+        self.nbctl(&Vec::from_iter(line.split(' ')));
+        self.sync();
+        self.sync();
+    }
+
     /// Suspends northd during `changes`, so that it gets them in one pass.
     pub async fn in_one_pass(&self, changes: impl Future<Output = ()>) {
         let signal = |name: &str| {
@@ -134,17 +141,22 @@ impl<'a> Ovn<'a> {
             .unwrap()
     }
 
+    /// Makes northd recompute everything, and waits for the result.
+    pub fn recompute(&self) {
+        let socket = self.southbound.directory().join("northd.ctl");
+        let arguments = ["-t", socket.to_str().unwrap(), "inc-engine/recompute"];
+        self.root.run("usr/bin/ovn-appctl", self.southbound.directory(), &arguments).unwrap();
+        self.sync();
+    }
+
     /// The number of logical flows, and the least CPU seconds that northd takes to recompute them.
     pub fn recompute_cost(&self) -> (usize, f64) {
-        let socket = self.southbound.directory().join("northd.ctl");
         let used = || test_support::procfs::thread_cpu_seconds(self.northd.id()).unwrap();
         let recompute = |_| {
             self.sync();
             self.sync();
             let before = used();
-            let arguments = ["-t", socket.to_str().unwrap(), "inc-engine/recompute"];
-            self.root.run("usr/bin/ovn-appctl", self.southbound.directory(), &arguments).unwrap();
-            self.sync();
+            self.recompute();
             used() - before
         };
         let seconds = (0..3).map(recompute).fold(f64::MAX, f64::min);
