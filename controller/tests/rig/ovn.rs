@@ -46,6 +46,12 @@ impl<'a> Ovn<'a> {
         self.nbctl(&["--wait=sb", "sync"]);
     }
 
+    /// Also waits for the next pass. That one gets northd's own southbound writes, which can make it start from scratch.
+    fn settle(&self) {
+        self.sync();
+        self.sync();
+    }
+
     pub fn nbctl(&self, command: &[&str]) {
         let database = format!("--db=unix:{}", self.northbound.socket().display());
         let arguments = [&[&*database, TIMEOUT], command].concat();
@@ -55,8 +61,7 @@ impl<'a> Ovn<'a> {
     /// Runs a line of `ovn-nbctl`, and waits until northd has also seen its own writes.
     pub fn apply(&self, line: &str) {
         self.nbctl(&Vec::from_iter(line.split(' ')));
-        self.sync();
-        self.sync();
+        self.settle();
     }
 
     /// Suspends northd during `changes`, so that it gets them in one pass.
@@ -66,9 +71,7 @@ impl<'a> Ovn<'a> {
                 std::process::Command::new("kill").args([name, &self.northd.id().to_string()]).status();
             assert!(status.unwrap().success());
         };
-        // The pass after a change gets northd's own southbound writes, which can make it start from scratch.
-        self.sync();
-        self.sync();
+        self.settle();
         signal("-STOP");
         changes.await;
         signal("-CONT");
@@ -153,8 +156,7 @@ impl<'a> Ovn<'a> {
     pub fn recompute_cost(&self) -> (usize, f64) {
         let used = || test_support::procfs::thread_cpu_seconds(self.northd.id()).unwrap();
         let recompute = |_| {
-            self.sync();
-            self.sync();
+            self.settle();
             let before = used();
             self.recompute();
             used() - before

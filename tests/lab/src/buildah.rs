@@ -88,6 +88,12 @@ impl Buildah {
         built
     }
 
+    /// Removes the containers and layers of earlier builds. The layers in use and the cache mounts stay.
+    pub(crate) fn prune(&self) -> Result<()> {
+        check(&mut self.command(["rm", "--all"]))?;
+        check(&mut self.command(["rmi", "--prune"]))
+    }
+
     /// Writes an image to an archive, uncompressed since it never leaves the disk.
     pub(crate) fn save(&self, name: &str, archive: &Path) -> Result<()> {
         check(&mut self.command(["push", name, &format!("docker-archive:{}:{name}", archive.display())]))

@@ -256,9 +256,7 @@ pub fn archive_with(cache: &Cache, programs: &Programs, ovn: Option<&Ovn>, image
                 packages.install_in_image(&buildah, image)?;
             }
             buildah.save(image, draft)?;
-            // Prune the containers and layers of earlier builds; the layers in use stay cached.
-            let _ = buildah.command(["rm", "--all"]).output();
-            let _ = buildah.command(["rmi", "--prune"]).output();
+            let _ = buildah.prune();
             Ok(())
         })
     })?;

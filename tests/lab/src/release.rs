@@ -49,9 +49,7 @@ fn make(cache: &Cache, checkout: &Path, name: &str, archive: &Path, arguments: &
         make.arg(format!("IMAGE_FLAGS={} {}", BUILD_FLAGS.join(" "), buildah.policy_flag()));
         check(make.current_dir(checkout))
     })?;
-    // Intermediate stages and their containers would otherwise pile up; Cargo's cache mount stays.
-    check(&mut buildah.command(["rm", "--all"]))?;
-    check(&mut buildah.command(["rmi", "--prune"]))?;
+    buildah.prune()?;
     buildah.save(name, archive)
 }
 
