@@ -238,18 +238,31 @@ async fn storage_format_2_opens_whole() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn storage_format_3_opens_whole() {
+    let ready = [("tenant-networks", 2), ("host-firewalls", 1), ("ippools", 5), ("subnets", 12)];
+    assert_lab_opens_whole("weir-787f35fb", "v0.2.0", &ready).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn storage_format_4_opens_whole() {
+    let ready = [("tenant-networks", 3), ("vpc-egress-gateways", 2), ("ippools", 2), ("subnets", 11)];
+    assert_lab_opens_whole("weir-ea14a21f", "v0.3.0", &ready).await;
+}
+
+/// Opens the state of a dual-stack lab with flow records. `ready` has the number of objects of some kinds.
+async fn assert_lab_opens_whole(state: &str, tag: &str, ready: &[(&str, usize)]) {
     let flags = [
         "--default-cidr=10.16.0.0/16,fd00:10:16::/112",
         "--node-switch-cidr=100.64.0.0/16,fd00:100:64::/112",
         "--service-cluster-ip-range=10.96.0.0/12,fd00:10:96::/112",
         "--enable-anp",
-        "--image=docker.io/weir/weir:v0.2.0",
+        &format!("--image=docker.io/weir/weir:{tag}"),
     ];
     let variables = [("WEIR_FLOWS", "true"), ("OVS_DATAPATH_TYPE", "netdev")];
-    let (rig, controller, deleted) = open_with("weir-787f35fb", &flags, &variables, "enforce").await;
+    let (rig, controller, deleted) = open_with(state, &flags, &variables, "enforce").await;
+
     assert!(deleted.is_empty(), "lost {deleted:#?}");
     assert_eq!(controller.call("verify", json!([])).await["differences"], 0);
-    for (plural, count) in [("tenant-networks", 2), ("host-firewalls", 1), ("ippools", 5), ("subnets", 12)] {
+    for &(plural, count) in ready {
         let objects = rig.api.all(&format!("/apis/kubeovn.io/v1/{plural}"));
         assert_eq!(objects.len(), count, "{plural}");
         for object in objects {

@@ -1,18 +1,19 @@
-//! From the last release's chart to this one, by way of an upgrade that Helm gives up on.
+//! From the charts of the last two releases to this one, by way of an upgrade that Helm gives up on.
 
 use e2e::databases::ko;
 
 use super::*;
 
-const LAST: &str = "787f35fb";
+const LAST: &str = "ea14a21f";
+const BEFORE_LAST: &str = "787f35fb";
 
-fn install_last(cluster: &Cluster, release: &Release) -> Result<()> {
+fn install_release(cluster: &Cluster, release: &Release, commit: &str) -> Result<()> {
     let (lab, options) = (&cluster.lab, Options::default());
     import(cluster, &release.archive)?;
     install::label_members(lab, &options)?;
     let mut helm = install::helm_command(lab)?;
     // Its schema lacks the lab's newer values.
-    helm.args(["install", RELEASE, "--skip-schema-validation", &format!("--set-string=image.tag={LAST}")]);
+    helm.args(["install", RELEASE, "--skip-schema-validation", &format!("--set-string=image.tag={commit}")]);
     // A cluster that began with an earlier release has none, and switches to them later.
     helm.arg("--set=tls.nodeCertificates=false");
     capture(helm.arg(release.chart()).arg("--values").arg(install::values_file(lab, &options)?))?;
@@ -21,14 +22,14 @@ fn install_last(cluster: &Cluster, release: &Release) -> Result<()> {
 }
 
 /// What k3s does when an upgrade outlasts its timeout.
-fn fail_and_reinstall(cluster: &Cluster, kept: &Namespace<'_>) -> Result<()> {
+fn fail_and_reinstall(cluster: &Cluster, kept: &Namespace<'_>, commit: &str) -> Result<()> {
     ensure!(helm(cluster, "upgrade", "--timeout=25s").is_err(), "the upgrade finished within its timeout");
     let log = helm(cluster, "uninstall", "--wait")?;
     ensure!(log.contains("the release had failed"), "{log}");
     ensure!(ovs_pods(cluster)?.len() >= 2, "Open vSwitch was stopped on more than the node being upgraded");
     helm(cluster, "install", "--set hooks.parallel=3 --wait --wait-for-jobs")?;
     let images = cluster.kubectl(&["-n", SYSTEM, "get", "pods", "--output=jsonpath={..spec..image}"])?;
-    ensure!(!images.contains(LAST), "the last release still runs: {images}");
+    ensure!(!images.contains(commit), "the earlier release still runs: {images}");
     assert_connected(cluster, ":6642")?;
     check_traffic(cluster, kept)
 }
@@ -81,17 +82,26 @@ fn nodes_go_first_for_a_patch_release(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn through_a_failed_upgrade_to_node_certificates() -> Result<()> {
-    let release = earlier::release(&Cache::open()?, LAST)?;
+    upgrade_from(LAST)
+}
+
+#[test]
+fn from_the_release_before() -> Result<()> {
+    upgrade_from(BEFORE_LAST)
+}
+
+fn upgrade_from(commit: &str) -> Result<()> {
+    let release = earlier::release(&Cache::open()?, commit)?;
     with_lab("last", bare_lab, |cluster| {
         cluster.kubectl(&["label", "node", "n2", EXTERNAL_GATEWAY])?;
-        install_last(cluster, &release)?;
+        install_release(cluster, &release, commit)?;
         let kept = ManuallyDrop::new(Namespace::create(cluster, "kept")?);
         connect_vpc(cluster, &kept)?;
         start_workloads(&kept)?;
         ko(cluster, "nbctl ls-add by-hand")?;
         let before = snapshot::workloads(cluster)?;
 
-        fail_and_reinstall(cluster, &kept)?;
+        fail_and_reinstall(cluster, &kept, commit)?;
         survive(cluster, &kept, "certificates", || switch_to_node_certificates(cluster))?;
         no_switch_stops_for_an_image_that_one_node_lacks(cluster)?;
         nodes_go_first_for_a_patch_release(cluster)?;
