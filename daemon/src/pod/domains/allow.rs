@@ -22,6 +22,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(4);
 const RENEWAL_WAIT: Duration = Duration::from_millis(100);
 const POLL: Duration = Duration::from_millis(5);
 /// OVS revalidates the datapath's cached flows a few milliseconds after a change. Until then, a cached drop still applies.
+/// `revalidator/wait` would be exact, but it answers only after the next round, which can be half a second away.
 const REVALIDATION: Duration = Duration::from_millis(20);
 /// How many writes of one namespace may wait.
 const WRITES: usize = 256;

@@ -36,6 +36,13 @@ fn fetch(zone: &Zone<'_>, name: &str) -> Result<IpAddr> {
     connect(ip).map(|_| ip)
 }
 
+/// Like [`fetch`], but allows the one retransmission that the manual allows after a denied connection.
+fn fetch_after_denial(zone: &Zone<'_>, name: &str) -> Result<()> {
+    let ip = look_up(zone.dns, name)?;
+    let connection = TcpStream::connect_timeout(&(ip, PORT).into(), Duration::from_millis(1900));
+    connection.map(drop).with_context(|| format!("connecting to {ip}"))
+}
+
 fn with_example(cluster: &Cluster, test: impl FnOnce(&Zone<'_>, &Host) -> Result<()>) -> Result<()> {
     let _example = Manifest::apply(cluster, &example::read("domain-names.yaml", cluster.lab.plan.family)?)?;
     cluster.kubectl(&[
@@ -59,11 +66,13 @@ fn the_first_connection_after_a_lookup_succeeds(cluster: &Cluster) -> Result<()>
             let seen: BTreeSet<_> =
                 (0..1000).map(|_| fetch(zone, "www.example.com")).collect::<Result<_>>()?;
             ensure!(seen.len() >= 40, "only {} addresses", seen.len());
+            fetch(zone, &name_of(zone.spare(2), &format!("a.b.{ALLOWED}")))?;
+
             for domain in ["example.com", "notcdn.example.com", "cdn.example.com.example.com"] {
                 let ip = look_up(zone.dns, &name_of(zone.spare(1), domain))?;
                 ensure!(connect(ip).is_err(), "a name in {domain} is allowed");
             }
-            fetch(zone, &name_of(zone.spare(1), &format!("a.b.{ALLOWED}"))).map(drop)
+            fetch_after_denial(zone, &name_of(zone.spare(1), &format!("a.b.{ALLOWED}")))
         })
     })
 }

@@ -100,9 +100,9 @@ fn in_a_mesh(zone: &Zone<'_>, client: &Host) -> Result<()> {
         let upstream = UdpSocket::bind("0.0.0.0:0")?;
         setsockopt(&upstream, sockopt::Mark, &0x539)?;
         forward(UdpSocket::bind("127.0.0.1:15053")?, upstream, zone.dns, |_| {});
+        fetch(zone, &name_of(zone.spare(4), ALLOWED)).context("a new address")?;
         let ip = look_up(zone.dns, &name_of(zone.spare(3), "example.com"))?;
         ensure!(connect(ip).is_err(), "an unlisted name is allowed");
-        fetch(zone, &name_of(zone.spare(4), ALLOWED)).context("a new address")?;
         look_up(zone.dns, &name_of(ip, ALLOWED))?;
         // The datapath has cached a drop for this one, so it may need a retransmission.
         client.ask((ip, PORT)).map(drop).context("an address that was denied")
