@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::Subscriptions;
 use super::projection::Projection;
 use super::refusal::{self, Bounds, Refusals, Verdict};
-use super::watched::Watched;
+use super::watched::{Watched, projecting};
 
 /// A snapshot of one kind.
 #[derive(Debug)]
@@ -276,12 +276,7 @@ impl<T: Projection> Reflector<T> {
     }
 
     /// Follows the watch until cancelled.
-    pub(super) async fn follow(
-        &self,
-        api: Api<Watched<T>>,
-        config: watcher::Config,
-        cancel: CancellationToken,
-    ) {
+    pub(super) async fn follow(&self, api: Api<Watched>, config: watcher::Config, cancel: CancellationToken) {
         // Jitter, so that nodes that started together do not renew their watches together.
         let mut config = config.timeout(rand::random_range(WATCH_SECONDS));
         let start = |config: &watcher::Config| watcher(api.clone(), config.clone());
@@ -294,7 +289,7 @@ impl<T: Projection> Reflector<T> {
         loop {
             let event = tokio::select! {
                 () = cancel.cancelled() => return,
-                event = stream.next() => event,
+                event = projecting::<T, _>(stream.next()) => event,
             };
             let error = match event {
                 None => return,
@@ -374,7 +369,7 @@ impl<T: Projection> Reflector<T> {
     }
 
     /// Applies a watch event.
-    fn apply_event(&self, event: watcher::Event<Watched<T>>, listing: &mut Option<BTreeMap<T::Key, T>>) {
+    fn apply_event(&self, event: watcher::Event<Watched>, listing: &mut Option<BTreeMap<T::Key, T>>) {
         match event {
             watcher::Event::Init => *listing = Some(BTreeMap::new()),
             watcher::Event::InitApply(object) => {
@@ -389,16 +384,16 @@ impl<T: Projection> Reflector<T> {
                 }
             }
             watcher::Event::Delete(object) => {
-                if let Some(key) = object.key() {
+                if let Some(key) = object.key::<T>() {
                     self.put(key, None);
                 }
             }
         }
     }
 
-    fn take(&self, object: Watched<T>) -> Option<(T::Key, Option<T>)> {
-        let key = object.key();
-        match (key, object.fact) {
+    fn take(&self, object: Watched) -> Option<(T::Key, Option<T>)> {
+        let key = object.key::<T>();
+        match (key, object.into_fact()) {
             (Some(key), Ok(mut fact)) => {
                 (self.edit)(&mut fact, &self.edit_argument);
                 Some((key, Some(fact)))

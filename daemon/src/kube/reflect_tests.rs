@@ -187,14 +187,15 @@ fn a_relist_delivers_deletions() {
     assert_eq!(state.objects.keys().map(|key| &**key).collect::<Vec<_>>(), ["kept"]);
 }
 
-#[test]
-fn a_bad_object_is_counted_and_left_out() {
+#[tokio::test]
+async fn a_bad_object_is_counted_and_left_out() {
+    let read = |text: &'static str| {
+        projecting::<SubnetView, _>(async move { serde_json::from_str::<Watched>(text).unwrap() })
+    };
     let subnets = Reflector::<SubnetView>::new("subnets");
-    let bad: Watched<SubnetView> = serde_json::from_str(r#"{"spec": 3}"#).unwrap();
+    let bad = read(r#"{"spec": 3}"#).await;
     assert!(subnets.take(bad).is_none());
     assert_eq!(subnets.status().undecodable, 1);
-    let good: Watched<SubnetView> =
-        serde_json::from_str(r#"{"metadata": {"name": "s"}, "spec": {"cidrBlock": "10.16.0.0/16"}}"#)
-            .unwrap();
+    let good = read(r#"{"metadata": {"name": "s"}, "spec": {"cidrBlock": "10.16.0.0/16"}}"#).await;
     assert!(subnets.take(good).unwrap().1.is_some());
 }

@@ -1,4 +1,9 @@
 //! The watch item type. Decoding it never fails, so one bad object cannot break a watch.
+//!
+//! It is the same type for all kinds, so that kube's watcher is compiled once instead of for each projection.
+
+use std::any::Any;
+use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::core::{ApiResource, DynamicResourceScope};
@@ -7,23 +12,42 @@ use serde_json::Value;
 
 use super::projection::Projection;
 
-/// An object as watched: enough metadata for the watch, and its projection.
-#[derive(Clone, Debug)]
-pub(super) struct Watched<T: Projection> {
-    metadata: ObjectMeta,
-    /// The projection, or why there is none.
-    pub(super) fact: Result<T, String>,
+/// A projection of any kind, or why there is none.
+type AnyFact = Result<Arc<dyn Any + Send + Sync>, String>;
+
+tokio::task_local! {
+    /// Projects each object while it is read, so that a list never holds whole objects. kube's watcher cannot pass
+    /// an argument to `Deserialize`.
+    static PROJECT: fn(&Value) -> AnyFact;
 }
 
-impl<T: Projection> Watched<T> {
+/// Runs `read`, and projects the objects that it deserializes to `T`.
+pub(super) fn projecting<T: Projection, F: Future>(read: F) -> impl Future<Output = F::Output> {
+    PROJECT.scope(|value| Ok(Arc::new(T::decode(value)?)), read)
+}
+
+/// An object as watched: enough metadata for the watch, and its projection.
+#[derive(Clone, Debug)]
+pub(super) struct Watched {
+    metadata: ObjectMeta,
+    fact: AnyFact,
+}
+
+impl Watched {
+    /// The projection, or why there is none.
+    pub(super) fn into_fact<T: Projection>(self) -> Result<T, String> {
+        let fact = self.fact?.downcast().map_err(|_| "the object was read as another kind")?;
+        Ok(Arc::unwrap_or_clone(fact))
+    }
+
     /// Its key.
-    pub(super) fn key(&self) -> Option<T::Key> {
+    pub(super) fn key<T: Projection>(&self) -> Option<T::Key> {
         let name = self.metadata.name.as_deref()?;
         Some(T::key(self.metadata.namespace.as_deref().unwrap_or_default(), name))
     }
 }
 
-impl<'de, T: Projection> Deserialize<'de> for Watched<T> {
+impl<'de> Deserialize<'de> for Watched {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut value = Value::deserialize(deserializer)?;
         let kind = value["kind"].as_str().unwrap_or_default().to_owned();
@@ -38,11 +62,12 @@ impl<'de, T: Projection> Deserialize<'de> for Watched<T> {
             resource_version: text("/metadata/resourceVersion"),
             ..ObjectMeta::default()
         };
-        Ok(Self { metadata, fact: T::decode(&value) })
+        let fact = PROJECT.try_with(|project| project(&value)).map_err(serde::de::Error::custom)?;
+        Ok(Self { metadata, fact })
     }
 }
 
-impl<T: Projection> kube::Resource for Watched<T> {
+impl kube::Resource for Watched {
     type DynamicType = ApiResource;
     type Scope = DynamicResourceScope;
 
