@@ -114,6 +114,17 @@ pub fn limit_cpu(group: &str, millicores: Option<u32>) -> Result<()> {
     Ok(fs::write(file.with_context(|| format!("the cgroup {group} has no {name}"))?, quota)?)
 }
 
+/// Gives a group as much CPU time as this many busy processes beside it get. The default is that of one.
+pub(crate) fn set_cpu_weight(group: &str, processes: u32) -> Result<()> {
+    let (name, default) = if detect()? == Version::V2 { ("cpu.weight", 100) } else { ("cpu.shares", 1024) };
+    let files = folders(group)?.into_iter().map(|folder| folder.join(name));
+    for file in files.filter(|file| file.exists()) {
+        let weight = (processes * default).to_string();
+        fs::write(&file, weight).with_context(|| format!("cannot write {}", file.display()))?;
+    }
+    Ok(())
+}
+
 /// The processes of a group and of those below it.
 pub fn processes(group: &str) -> Result<Vec<i32>> {
     let mut pids = Vec::new();

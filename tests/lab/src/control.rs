@@ -19,6 +19,9 @@ use crate::{api, cgroup, kernel};
 /// The components, in start order.
 pub const COMPONENTS: [&str; 4] = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 
+/// A lab's share of the CPUs, in processes. With much more, it would starve the tests, which run outside it.
+const CPU_WEIGHT: u32 = 8;
+
 /// Logs the metadata of writes only.
 const AUDIT_POLICY: &str = r#"{
   "apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": ["RequestReceived"],
@@ -72,6 +75,7 @@ pub fn start(lab: &Lab) -> Result<()> {
     for group in ["cp", "out", "run"] {
         cgroup::make(&lab.plan.cgroup(group))?;
     }
+    cgroup::set_cpu_weight(&lab.plan.cgroup_root(), CPU_WEIGHT)?;
     quiet_step("control plane", || {
         start_component(lab, "etcd")?;
         start_component(lab, "kube-apiserver")?;
