@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use lab::checks::probe::{self, PodView, Source};
-use lab::progress::{Look, wait_for};
+use lab::progress::{Look, at_once, wait_for};
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, PATIENCE};
@@ -86,12 +86,19 @@ pub fn reachable(cluster: &Cluster, from: &Source, to: &[IpAddr], port: u16) -> 
 
 /// Waits until no address accepts a connection.
 pub fn blocked(cluster: &Cluster, from: &Source, to: &[IpAddr], port: u16) -> Result<()> {
-    to.iter().try_for_each(|ip| {
-        eventually(&format!("{from:?} to be blocked from {ip}"), || {
-            ensure!(probe::open_ports(&cluster.lab, from, *ip, &[port])?.is_empty(), "port {port} is open");
-            Ok(())
+    // Each attempt lasts until its timeout, so they run side by side.
+    let attempts = to.iter().map(|ip| -> Box<dyn FnOnce() -> Result<()> + Send> {
+        Box::new(move || {
+            eventually(&format!("{from:?} to be blocked from {ip}"), || {
+                ensure!(
+                    probe::open_ports(&cluster.lab, from, *ip, &[port])?.is_empty(),
+                    "port {port} is open"
+                );
+                Ok(())
+            })
         })
-    })
+    });
+    at_once(attempts.collect()).map(drop)
 }
 
 /// Runs a function in a pod's network namespace. Sockets that it opens stay there.
