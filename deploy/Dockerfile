@@ -8,30 +8,56 @@ ARG GO_IMAGE=docker.io/library/golang:1.26-trixie
 # The stage that provides the programs: `compiled`, or `prebuilt` to take them from bin/ in the context.
 ARG PROGRAMS=compiled
 
+# A build context of this name provides OVN's files. Without one, the next stage downloads them.
+FROM scratch AS ovn-files
+COPY deploy/ovn/pinned.txt /
+
+# It comes first, so that a missing file or a patch that does not apply stops the build early.
+FROM ${BASE_IMAGE} AS ovn
+# The setting of scripts/ovn.sh. The default is the pinned OVN.
+ARG OVN=
+ARG OVN_SKIP_PATCHES=
+# A new value repeats the download.
+ARG OVN_UPDATED=
+ARG WEIR_DEBIAN_MIRROR=
+ARG WEIR_DEBIAN_SNAPSHOT=
+COPY scripts/ovn.sh /weir/scripts/
+COPY deploy/ovn/ /weir/deploy/ovn/
+COPY --from=ovn-files / /in/
+RUN set -eu; \
+    mkdir /out; \
+    folder=/in; \
+    if [ -f /in/pinned.txt ]; then folder=$(bash /weir/scripts/ovn.sh "$OVN"); fi; \
+    if [ -n "$folder" ]; then bash /weir/deploy/ovn/packages.sh "$folder" /out; fi
+
+# Labs keep these between builds.
+FROM scratch AS ovn-packages
+COPY --from=ovn /out/ /
+
 FROM ${GO_IMAGE} AS go
 ARG CNI_PLUGINS_VERSION=v1.7.1
-RUN set -eu; \
-    for plugin in meta/portmap main/loopback main/macvlan; do \
-        CGO_ENABLED=0 GOBIN=/out go install -trimpath -ldflags '-s -w' \
-            "github.com/containernetworking/plugins/plugins/$plugin@$CNI_PLUGINS_VERSION"; \
-    done
 # Debian's GoBGP 3 has no BFD, and after a restart it asks only the first neighbor to keep its routes.
 ARG GOBGP_VERSION=v4.12.0
-RUN CGO_ENABLED=0 GOBIN=/out go install -trimpath -ldflags '-s -w' "github.com/osrg/gobgp/v4/cmd/...@$GOBGP_VERSION"
+# The plugins run on the node, with whatever libc that has, so they are static.
+RUN set -eu; \
+    export CGO_ENABLED=0 GOBIN=/out GOGC=400 GOCACHE=/tmp/go/build GOMODCACHE=/tmp/go/modules; \
+    build() { go install -trimpath -gcflags=all=-dwarf=false -ldflags '-s -w' "$@"; }; \
+    for plugin in meta/portmap main/loopback main/macvlan; do \
+        build "github.com/containernetworking/plugins/plugins/$plugin@$CNI_PLUGINS_VERSION"; \
+    done; \
+    build "github.com/osrg/gobgp/v4/cmd/...@$GOBGP_VERSION"; \
+    rm -rf /tmp/go
 
 FROM ${RUST_IMAGE} AS compiled
 ARG CARGO_PROFILE=dist
 WORKDIR /src
 COPY . .
 # Cargo compares modification times, so `touch` keeps it from reusing what another checkout left in the cache.
-# The CNI executable is static because it runs on the node, with whatever libc that has.
 RUN --mount=type=cache,id=weir-cargo,target=/cache,sharing=locked set -eu; \
     export CARGO_HOME=/cache/home CARGO_TARGET_DIR="/cache/$(uname -m)" CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false; \
     find . -type f -exec touch {} +; \
-    cargo build --locked --profile "$CARGO_PROFILE" --bins -p controller -p daemon -p cli -p central -p monitor \
-        -p gateway -p speaker; \
-    cargo rustc --locked --profile "$CARGO_PROFILE" -p cni --bin kube-ovn -- \
-        -C target-feature=+crt-static -C relocation-model=static; \
+    RUSTC_WORKSPACE_WRAPPER=/src/scripts/rustc-static.sh cargo build --locked --profile "$CARGO_PROFILE" --bins \
+        -p controller -p daemon -p cli -p central -p monitor -p gateway -p speaker -p cni; \
     if [ "$CARGO_PROFILE" = dev ]; then cd "$CARGO_TARGET_DIR/debug"; else cd "$CARGO_TARGET_DIR/$CARGO_PROFILE"; fi; \
     mkdir /out; \
     cp kube-ovn-controller kube-ovn-daemon kube-ovn-speaker kube-ovn weir weir-central weir-monitor weir-gateway /out
@@ -42,7 +68,7 @@ COPY bin/ /out/
 
 FROM ${PROGRAMS} AS programs
 
-FROM ${BASE_IMAGE}
+FROM ${BASE_IMAGE} AS debian-packages
 
 # A new value invalidates the cached layer below, and so fetches Debian's latest security updates.
 ARG UPDATED=
@@ -54,13 +80,15 @@ RUN set -eu; \
     chmod 0755 /usr/sbin/policy-rc.d; \
     apt-get update --error-on=any; \
     apt-get upgrade -y; \
-    apt-get install -y --no-install-recommends \
+    apt-get install -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io \
         openvswitch-switch ovn-central ovn-host ovn-ic ovn-ic-db frr frr-pythontools \
         openvswitch-ipsec strongswan-starter strongswan-charon openssl \
         iptables ipset nftables iproute2 kmod procps libjemalloc2 \
         curl iperf3 iputils-arping iputils-ping netcat-openbsd tcpdump; \
     rm -rf /var/lib/apt/lists/* /var/cache/apt/archives/*.deb /etc/openvswitch/* /var/lib/openvswitch/* /var/lib/ovn/*; \
     mkdir -p /kube-ovn /etc/ovn /run/ovn /run/openvswitch /run/kube-ovn
+
+FROM debian-packages
 
 # - The IPsec monitor lets strongSwan choose its address by routing, but OVN sends from each tunnel's local_ip.
 # - The AppArmor profiles of a host's own strongSwan attach by resolved path, also in a privileged container, and permit
@@ -75,6 +103,18 @@ RUN set -eu; \
         ln -s "/usr/libexec/weir/$program" /usr/lib/ipsec/; \
     done
 
+# Replaces the stable suite's OVN, and keeps its Open vSwitch. There are no packages with OVN=stable.
+COPY --from=ovn /out/ /tmp/ovn/
+RUN set -eu; \
+    if [ -n "$(ls /tmp/ovn)" ]; then \
+        dpkg --purge ovn-central ovn-host ovn-ic ovn-ic-db ovn-common; \
+        dpkg --install /tmp/ovn/*.deb; \
+    fi; \
+    rm -rf /tmp/ovn /var/lib/ovn/*; \
+    mkdir -p /etc/ovn /run/ovn /var/lib/ovn; \
+    ovn-controller --version; \
+    ovn-northd --version
+
 COPY deploy/scripts/ /kube-ovn/
 
 RUN set -eu; \
@@ -88,5 +128,5 @@ RUN set -eu; \
 WORKDIR /kube-ovn
 ENV WEIR_NORTHD_ALLOCATOR=libjemalloc.so.2
 
-# Last, so that new programs rebuild nothing else.
+# Last, so that new programs rebuild nothing else. scripts/release.sh takes the CLI from this layer.
 COPY --from=programs /out/ /kube-ovn/

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Collects a release from the image that `make image` has built. Needs Rust, and either Helm and Syft or micromamba.
-# usage: release.sh VERSION FOLDER IMAGE CARGO-PROFILE CONTAINER-TOOL...
+# Collects a release from the image that `make image` has built. Needs Python, and either Helm and Syft or micromamba.
+# usage: release.sh VERSION FOLDER IMAGE CONTAINER-TOOL...
 set -euo pipefail
 cd "$(dirname "$0")/.."
-version=$1 folder=$2 image=$3 profile=$4
-shift 4
+version=$1 folder=$2 image=$3
+shift 3
 mkdir -p "$folder"
 
 tools=${WEIR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/weir}/release-tools
@@ -23,8 +23,14 @@ else
   "$@" save --output "$folder/$name-image.tar" "$image"
 fi
 helm package deploy/chart --destination "$folder"
-cargo rustc --locked --profile "$profile" -p cli --bin weir -- -C target-feature=+crt-static
-cp "${CARGO_TARGET_DIR:-target}/${profile/#dev/debug}/weir" "$folder/$cli"
+
+from_archive() { tar --extract --to-stdout --file "$folder/$name-image.tar" "$1"; }
+layer=$(from_archive manifest.json | python3 -c 'import json, sys; print(json.load(sys.stdin)[0]["Layers"][-1])')
+# tar recognizes a compressed layer only in a file.
+from_archive "$layer" >"$folder/layer"
+tar --extract --to-stdout --file "$folder/layer" kube-ovn/weir >"$folder/$cli"
+rm "$folder/layer"
+chmod +x "$folder/$cli"
 
 # The image has Debian's packages and Go modules. Rust executables do not list their crates.
 export SYFT_CHECK_FOR_APP_UPDATE=false

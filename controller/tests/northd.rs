@@ -93,7 +93,7 @@ async fn northd_survives_the_deletion_of_a_router_whose_load_balancer_stays() {
     assert!(rig.has_row("Load_Balancer", "shared").await);
 }
 
-/// Debian's northd 26.03.1 fails this; `deploy/ovn-packages.sh` corrects it.
+/// Debian's northd 26.03.1 fails this; the patch `count-datapath-groups` corrects it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_vip_that_two_networks_share_brings_no_other_vip_along() {
     let rig = Rig::new().await;
@@ -115,7 +115,7 @@ async fn a_vip_that_two_networks_share_brings_no_other_vip_along() {
 }
 
 /// These are the rows of two DNAT rules on one EIP, of which one moves to another EIP. Debian's northd fails this;
-/// `deploy/ovn-packages.sh` corrects it.
+/// the patch `keep-shared-router-ips` corrects it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_router_answers_for_an_ip_until_its_last_load_balancer_leaves_it() {
     let rig = Rig::new().await;
@@ -137,7 +137,7 @@ async fn a_router_answers_for_an_ip_until_its_last_load_balancer_leaves_it() {
 
     ovn.apply(r#"set Load_Balancer ssh vips={"192.0.2.11:22"="10.50.0.3:22"}"#);
     // The northd of Debian's stable suite is not corrected, so it needs the manual's remedy.
-    if std::env::var("WEIR_OVN").is_ok_and(|setting| setting == "stable") {
+    if !ovn.has_patch("keep-shared-router-ips") {
         ovn.recompute();
     }
     assert!(answers("192.0.2.10"));

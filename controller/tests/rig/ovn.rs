@@ -41,6 +41,12 @@ impl<'a> Ovn<'a> {
         Self { root, northbound, southbound, northd }
     }
 
+    /// Whether northd was compiled with a patch of `deploy/ovn/patches`.
+    pub fn has_patch(&self, name: &str) -> bool {
+        let Ok(list) = self.root.file("usr/share/ovn/weir-patches") else { return false };
+        std::fs::read_to_string(list).unwrap().lines().any(|line| line == name)
+    }
+
     /// Waits until northd has compiled what is in the database now.
     pub fn sync(&self) {
         self.nbctl(&["--wait=sb", "sync"]);

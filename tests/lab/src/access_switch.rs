@@ -26,7 +26,7 @@ pub(crate) fn add_uplink(plan: &Plan) -> Result<()> {
 
 /// Starts and configures the switch; changes nothing if it is running.
 pub(crate) fn start(lab: &Lab) -> Result<()> {
-    let root = debian::ovs_root(&lab.cache)?;
+    let root = debian::stable_root(&lab.cache)?;
     let folder = lab.path("access-switch");
     fs::create_dir_all(&folder)?;
     let ovs = |program: &str| {

@@ -4,10 +4,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use crate::cache::{Cache, CacheLock};
 use crate::run::{capture, check, command};
+use crate::workspace_folder;
 
 /// The base image that `deploy/Dockerfile` names.
 pub(crate) const DEBIAN: &str = "docker.io/library/debian:trixie-slim";
@@ -86,6 +87,41 @@ impl Buildah {
         });
         let _ = self.command(["rm", &container]).output();
         built
+    }
+
+    /// Builds `deploy/Dockerfile` with prebuilt programs, and with the OVN in a folder or else the stable suite's.
+    pub(crate) fn build_dockerfile(
+        &self,
+        options: &[&str],
+        ovn: Option<&Path>,
+        programs: &[PathBuf],
+    ) -> Result<()> {
+        let context = tempfile::tempdir()?;
+        let mut copy = command("cp", ["-r", "--parents", "deploy/scripts", "deploy/ovn", "scripts/ovn.sh"]);
+        check(copy.arg(context.path()).current_dir(workspace_folder()))?;
+
+        let bin = context.path().join("bin");
+        fs::create_dir(&bin)?;
+        for program in programs {
+            let target = bin.join(program.file_name().unwrap_or_default());
+            fs::copy(program, target).with_context(|| format!("{} is not built", program.display()))?;
+        }
+
+        let mut build = self.command(["bud", "--build-arg=PROGRAMS=prebuilt"]);
+        build.args(BUILD_FLAGS).args(options);
+        match ovn {
+            Some(folder) => build.arg(format!("--build-context=ovn-files={}", folder.display())),
+            None => build.arg("--build-arg=OVN=stable"),
+        };
+        check(build.arg("--file").arg(workspace_folder().join("deploy/Dockerfile")).arg(context.path()))
+    }
+
+    /// Copies an image's files into a new folder.
+    pub(crate) fn unpack(&self, image: &str, folder: &Path) -> Result<()> {
+        let container = capture(&mut self.command(["from", "--pull-never", image]))?;
+        let copied = capture(&mut self.command(["mount", container.trim()]))
+            .and_then(|root| check(command("cp", ["--archive", root.trim()]).arg(folder)));
+        copied.and(check(&mut self.command(["rm", container.trim()])))
     }
 
     /// Removes the containers and layers of earlier builds. The layers in use and the cache mounts stay.

@@ -10,11 +10,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+use crate::buildah::Buildah;
 use crate::cache::Cache;
 use crate::oci::{self, Image};
 use crate::ovn::Ovn;
 use crate::progress::{Heartbeat, step};
-use crate::run::{check, command};
+use crate::run::{capture, check, command};
 
 /// The release of images and tools root.
 pub const SUITE: &str = "trixie";
@@ -34,6 +35,15 @@ pub fn base_tarball(cache: &Cache) -> Result<PathBuf> {
     })
 }
 
+/// The mirror that the base image takes its packages from.
+pub(crate) fn mirror(cache: &Cache) -> Result<String> {
+    let mut tar =
+        command("tar", ["--extract", "--to-stdout", "--occurrence", "./etc/apt/sources.list", "--file"]);
+    let sources = capture(tar.arg(base_tarball(cache)?))?;
+    let address = sources.split_whitespace().find(|word| word.contains("://"));
+    Ok(address.context("the base image names no Debian mirror")?.to_owned())
+}
+
 /// A folder with trixie's ovsdb-server, ovs-vswitchd, ovn-northd,
 /// ovn-controller, their tools and the schema files (`usr/share/openvswitch`,
 /// `usr/share/ovn`).
@@ -44,12 +54,26 @@ pub fn base_tarball(cache: &Cache) -> Result<PathBuf> {
 ///
 /// OVN's packages are those that `WEIR_OVN` selects.
 pub fn ovs_root(cache: &Cache) -> Result<PathBuf> {
-    let stable =
-        root_with(cache, "ovs-root", "OVS and OVN", &["openvswitch-switch", "ovn-central", "ovn-host"])?;
+    let stable = stable_root(cache)?;
     match Ovn::selected()? {
         Some(ovn) => ovn.root(cache, stable),
         None => Ok(stable),
     }
+}
+
+/// The same with the stable suite's OVN. It is a stage of Weir's image, so the packages are installed once for both.
+pub(crate) fn stable_root(cache: &Cache) -> Result<PathBuf> {
+    cache.get("ovs-root", &format!("{SUITE}-image-{RECIPE}"), |draft| {
+        let base = base_tarball(cache)?;
+        step("install the image's Debian packages (a minute, once per machine)", || {
+            let buildah = Buildah::open(cache, "buildah")?;
+            buildah.ensure_base(&base)?;
+
+            let image = "localhost/weir-packages:lab";
+            buildah.build_dockerfile(&["--layers", "--target=debian-packages", "--tag", image], None, &[])?;
+            buildah.unpack(image, draft)
+        })
+    })
 }
 
 /// A root file system with trixie's NetworkManager and D-Bus; tests find it by `WEIR_NM_ROOT`.

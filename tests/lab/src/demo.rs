@@ -10,6 +10,7 @@ use crate::images::{self, Binaries, Wanted};
 use crate::install::Options;
 use crate::kernel::{self, Datapath};
 use crate::kube_proxy::{self, Mode};
+use crate::ovn::Ovn;
 use crate::plan::Family;
 use crate::programs::Programs;
 use crate::progress::at_once;
@@ -18,9 +19,17 @@ use crate::{debian, install, life, packages, programs, seed};
 
 /// Installs or builds the external tools that labs and integration tests need.
 pub fn tools(cache: &Cache) -> Result<Programs> {
-    let programs = lab_tools(cache)?;
+    let programs = basic_tools(cache)?;
     programs::gobgp(cache)?;
     programs::multus(cache)?;
+    Ok(programs)
+}
+
+/// The tools that `make test` needs: all but GoBGP and Multus, which take minutes to compile.
+pub fn basic_tools(cache: &Cache) -> Result<Programs> {
+    let programs = lab_tools(cache)?;
+    programs::cni_tools(cache)?;
+    debian::ovs_root(cache)?;
     Ok(programs)
 }
 
@@ -32,12 +41,11 @@ fn lab_tools(cache: &Cache) -> Result<Programs> {
     at_once::<()>(vec![
         Box::new(|| {
             built = Some(programs::ensure(cache)?);
-            programs::helm(cache)?;
-            programs::cni_tools(cache).map(drop)
+            programs::helm(cache).map(drop)
         }),
         Box::new(|| {
-            debian::base_tarball(cache)?;
-            debian::ovs_root(cache).map(drop)
+            debian::stable_root(cache)?;
+            Ovn::selected()?.map(|ovn| ovn.packages(cache)).transpose().map(drop)
         }),
     ])?;
     built.context("no programs")

@@ -10,13 +10,13 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::buildah::{BUILD_FLAGS, Buildah};
+use crate::buildah::Buildah;
 use crate::cache::{Cache, Key};
 use crate::oci::{Image, write_archive};
 use crate::ovn::Ovn;
 use crate::programs::Programs;
 use crate::progress::{Heartbeat, at_once, quiet_step, step};
-use crate::run::{capture, check, command, find_program, run};
+use crate::run::{capture, check, command, find_program};
 use crate::state::{Lab, Node, read_json, write_json};
 use crate::{debian, node, seed, source_folder, workspace_folder};
 
@@ -173,8 +173,10 @@ pub fn build_programs(programs: &[&str]) -> Result<()> {
         } else {
             build.args(CRATES.iter().flat_map(|name| ["-p", name]));
         }
+        // A static CNI executable compiles its dependencies again. A lab's nodes have the machine's libc, so only
+        // benchmarks need that.
         let (static_ones, others): (Vec<&str>, Vec<&str>) =
-            programs.iter().partition(|name| SHIM.last() == Some(name));
+            programs.iter().partition(|name| profile != "dev" && SHIM.last() == Some(name));
         if !others.is_empty() {
             check(
                 build.args(others.iter().flat_map(|name| ["--bin", name])).current_dir(workspace_folder()),
@@ -213,48 +215,29 @@ pub fn weir_archive(cache: &Cache, programs: &Programs, binaries: Binaries) -> R
 /// stable suite's.
 pub fn archive_with(cache: &Cache, programs: &Programs, ovn: Option<&Ovn>, image: &str) -> Result<PathBuf> {
     let deploy = workspace_folder().join("deploy");
-    let mut files: Vec<(String, PathBuf)> = Vec::new();
-    for name in BINARIES {
-        files.push(((*name).to_owned(), program_folder().join(name)));
-    }
-    for name in ["portmap", "loopback"] {
-        files.push((name.to_owned(), programs.cni.join(name)));
-    }
-    files.push(("macvlan".to_owned(), crate::programs::cni_tools(cache)?.join("macvlan")));
+    let mut files: Vec<PathBuf> = BINARIES.iter().map(|name| program_folder().join(name)).collect();
+    files.extend(["portmap", "loopback", "macvlan"].map(|name| programs.cni.join(name)));
     if let Some(gobgp) = crate::programs::gobgp_if_used(cache)? {
-        files.extend(["gobgp", "gobgpd"].map(|name| (name.to_owned(), gobgp.join(name))));
+        files.extend(["gobgp", "gobgpd"].map(|name| gobgp.join(name)));
     }
+
     let mut key = Key::default()
         .text("debian", debian::SUITE)
         .text("image", image)
         .text("ovn", ovn.map_or("", Ovn::key))
         .file("Dockerfile", &deploy.join("Dockerfile"))?
         .folder("scripts", &deploy.join("scripts"))?;
-    for (name, path) in &files {
-        key = key.file(name, path)?;
+    for file in &files {
+        key = key.file(&file.file_name().unwrap_or_default().to_string_lossy(), file)?;
     }
+
     let archive = cache.get("image-weir", &format!("{}.tar", key.finish()), |draft| {
         let base = debian::base_tarball(cache)?;
         let packages = ovn.map(|ovn| ovn.packages(cache)).transpose()?;
         step("build Weir's image", || {
-            let context = tempfile::tempdir()?;
-            let bin = context.path().join("bin");
-            fs::create_dir(&bin)?;
-            for (name, path) in &files {
-                fs::copy(path, bin.join(name)).with_context(|| format!("{} is not built", path.display()))?;
-            }
-            let scripts = context.path().join("deploy");
-            fs::create_dir(&scripts)?;
-            run("cp", [Path::new("-r"), &deploy.join("scripts"), &scripts])?;
             let buildah = Buildah::open(cache, "buildah")?;
             buildah.ensure_base(&base)?;
-            let mut bud =
-                buildah.command(["bud", "--layers", "--build-arg=PROGRAMS=prebuilt", "--tag", image]);
-            bud.args(BUILD_FLAGS).arg("--file").arg(deploy.join("Dockerfile")).arg(context.path());
-            check(&mut bud)?;
-            if let Some(packages) = &packages {
-                packages.install_in_image(&buildah, image)?;
-            }
+            buildah.build_dockerfile(&["--layers", "--tag", image], packages.as_deref(), &files)?;
             buildah.save(image, draft)?;
             let _ = buildah.prune();
             Ok(())
@@ -336,11 +319,14 @@ pub fn import_into(lab: &Lab, node: &Node, archives: &[PathBuf]) -> Result<()> {
     })
 }
 
-/// A hash of the programs, to detect whether the running ones are current.
+/// A hash of the programs' sizes and times, to detect whether the running ones are current. Hashing their content
+/// would add seconds to every change of the chart's values.
 pub fn programs_key() -> Result<String> {
     let mut key = Key::default();
     for name in BINARIES {
-        key = key.file(name, &program_folder().join(name))?;
+        let file =
+            fs::metadata(program_folder().join(name)).with_context(|| format!("{name} is not built"))?;
+        key = key.text(name, &format!("{} {:?}", file.len(), file.modified()?));
     }
     Ok(key.finish())
 }

@@ -32,7 +32,11 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Action {
     /// Install what the machine lacks and build the programs (cached)
-    Tools,
+    Tools {
+        /// Only those that `make test` needs
+        #[arg(long)]
+        basic: bool,
+    },
     /// Install or build the Kubernetes programs (cached) and print their folder
     Programs,
     /// Print the folder with Debian trixie's OVS and OVN programs, making it if it is missing
@@ -249,7 +253,8 @@ fn main() -> ExitCode {
 fn act(arguments: Arguments) -> Result<ExitCode> {
     let name = arguments.name.as_str();
     match arguments.action {
-        Action::Tools => demo::tools(&Cache::open()?).map(drop)?,
+        Action::Tools { basic: true } => demo::basic_tools(&Cache::open()?).map(drop)?,
+        Action::Tools { basic: false } => demo::tools(&Cache::open()?).map(drop)?,
         Action::Programs => {
             packages::ensure()?;
             println!("{}", programs::ensure(&Cache::open()?)?.kube.display());

@@ -3,17 +3,19 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
-use crate::buildah::{BUILD_FLAGS, Buildah};
+use crate::buildah::Buildah;
 use crate::cache::{Cache, Key};
 use crate::debian;
 use crate::progress::step;
-use crate::run::{capture, check, command};
+use crate::run::{capture, check, command, output};
 use crate::workspace_folder;
 
-/// The exit status of `scripts/ovn.sh` if Debian does not offer a release.
-const NOT_OFFERED: i32 = 3;
+/// The exit status of `scripts/ovn.sh` if the files cannot be had.
+const UNAVAILABLE: i32 = 3;
+const MIRROR: &str = "WEIR_DEBIAN_MIRROR";
+const SKIP_PATCHES: &str = "OVN_SKIP_PATCHES";
 /// The tests of the match parser need an ovn-trace that reports invalid matches, which that of 26.03 does not.
 const STABLE_TRACE: &str = "usr/bin/ovn-trace.stable";
 
@@ -24,41 +26,55 @@ pub struct Ovn {
     key: String,
 }
 
-/// The files in `deploy` that turn the folder into packages and install them.
-const RECIPE: [&str; 2] = [DOCKERFILE, "ovn-packages.sh"];
-const DOCKERFILE: &str = "ovn.Dockerfile";
-
-fn deploy() -> PathBuf {
-    workspace_folder().join("deploy")
-}
-
-fn script(setting: &str) -> Command {
+fn script(setting: &str) -> Result<Command> {
     let mut script = command(&workspace_folder().join("scripts/ovn.sh").to_string_lossy(), [setting]);
     script.current_dir(workspace_folder());
-    script
+    // The machine's apt knows no Debian mirror on Ubuntu.
+    if std::env::var_os(MIRROR).is_none() {
+        script.env(MIRROR, debian::mirror(&Cache::open()?)?);
+    }
+    Ok(script)
+}
+
+fn skipped_patches() -> String {
+    std::env::var(SKIP_PATCHES).unwrap_or_default()
 }
 
 impl Ovn {
     /// Gets the files for a value of `make image OVN=`.
     pub fn fetch(setting: &str) -> Result<Self> {
-        let folder = PathBuf::from(capture(&mut script(setting))?.trim());
-        let mut key = Key::default().folder("ovn", &folder)?;
-        for name in RECIPE {
-            key = key.file(name, &deploy().join(name))?;
-        }
-        Ok(Self { folder, key: key.finish() })
+        Self::in_folder(Path::new(capture(&mut script(setting)?)?.trim()))
     }
 
-    /// The one that `WEIR_OVN` names, or else the default release. `None` stands for the stable suite's.
+    fn in_folder(folder: &Path) -> Result<Self> {
+        let key = Key::default()
+            .folder("ovn", folder)?
+            .folder("recipe", &workspace_folder().join("deploy/ovn"))?
+            .text("skipped", &skipped_patches());
+        Ok(Self { folder: folder.to_owned(), key: key.finish() })
+    }
+
+    /// The one that `WEIR_OVN` names, or else the pinned one. `None` stands for the stable suite's.
     pub(crate) fn selected() -> Result<Option<Self>> {
-        let setting = std::env::var("WEIR_OVN").unwrap_or_default();
-        if setting.is_empty() && script("").output()?.status.code() == Some(NOT_OFFERED) {
+        match std::env::var("WEIR_OVN").unwrap_or_default().as_str() {
+            "" => Self::pinned_if_available(),
+            "stable" => Ok(None),
+            setting => Self::fetch(setting).map(Some),
+        }
+    }
+
+    fn pinned_if_available() -> Result<Option<Self>> {
+        let result = output(&mut script("")?)?;
+        let errors = String::from_utf8_lossy(&result.stderr);
+        if result.status.code() == Some(UNAVAILABLE) {
             eprintln!(
-                "warning: Debian no longer offers Weir's default OVN; using the older one of its stable suite"
+                "{errors}warning: the pinned OVN is unavailable; using the older one of Debian's stable suite"
             );
             return Ok(None);
         }
-        (setting != "stable").then(|| Self::fetch(&setting)).transpose()
+
+        ensure!(result.status.success(), "failed to get the pinned OVN: {errors}");
+        Self::in_folder(Path::new(String::from_utf8(result.stdout)?.trim())).map(Some)
     }
 
     /// Identifies its files in cache keys.
@@ -66,18 +82,22 @@ impl Ovn {
         &self.key
     }
 
-    /// Its finished packages. What must be compiled for them is compiled once.
-    pub(crate) fn packages(&self, cache: &Cache) -> Result<Packages> {
-        let folder = cache.get("ovn-packages", &self.key, |draft| {
+    /// A folder with its finished packages. What must be compiled for them is compiled once.
+    pub(crate) fn packages(&self, cache: &Cache) -> Result<PathBuf> {
+        cache.get("ovn-packages", &self.key, |draft| {
             let base = debian::base_tarball(cache)?;
             step("make OVN's packages (some minutes, once per machine)", || {
                 let buildah = Buildah::open(cache, "buildah")?;
                 buildah.ensure_base(&base)?;
-                let output = format!("--output=type=local,dest={}", draft.display());
-                build(&buildah, &["--target=export", &output], &self.folder)
+
+                let options = [
+                    "--target=ovn-packages",
+                    &format!("--output=type=local,dest={}", draft.display()),
+                    &format!("--build-arg={SKIP_PATCHES}={}", skipped_patches()),
+                ];
+                buildah.build_dockerfile(&options, Some(&self.folder), &[])
             })
-        })?;
-        Ok(Packages(folder))
+        })
     }
 
     /// A copy of the tools root with its packages.
@@ -90,28 +110,10 @@ impl Ovn {
         cache.get("ovn-root", &key, |draft| {
             check(command("cp", ["--archive"]).arg(&stable).arg(draft))?;
             std::fs::copy(draft.join("usr/bin/ovn-trace"), draft.join(STABLE_TRACE))?;
-            for package in std::fs::read_dir(self.packages(cache)?.0)? {
+            for package in std::fs::read_dir(self.packages(cache)?)? {
                 check(command("dpkg-deb", ["--extract"]).arg(package?.path()).arg(draft))?;
             }
             Ok(())
         })
     }
-}
-
-/// A folder with nothing but OVN's Debian packages.
-pub(crate) struct Packages(PathBuf);
-
-impl Packages {
-    /// Replaces the OVN of an image, which keeps its name.
-    pub(crate) fn install_in_image(&self, buildah: &Buildah, image: &str) -> Result<()> {
-        let base = format!("--build-arg=WEIR_IMAGE={image}");
-        build(buildah, &["--layers", &base, "--tag", image], &self.0)
-    }
-}
-
-fn build(buildah: &Buildah, options: &[&str], context: &Path) -> Result<()> {
-    let mut bud = buildah.command(["bud"]);
-    bud.args(options).args(BUILD_FLAGS);
-    bud.arg(format!("--build-context=deploy={}", deploy().display()));
-    check(bud.arg("--file").arg(deploy().join(DOCKERFILE)).arg(context))
 }

@@ -38,7 +38,7 @@ pub struct Programs {
     pub kube: PathBuf,
     /// `coredns`.
     pub coredns: PathBuf,
-    /// `portmap` and `loopback`.
+    /// `portmap`, `loopback` and `macvlan`.
     pub cni: PathBuf,
 }
 
@@ -142,7 +142,12 @@ pub fn ensure(cache: &Cache) -> Result<Programs> {
     let plugins = "github.com/containernetworking/plugins/plugins";
     let portmap = format!("{plugins}/meta/portmap");
     let loopback = format!("{plugins}/main/loopback");
-    let cni = module("cniplugins", "-s -w", &[("portmap", &portmap), ("loopback", &loopback)])?;
+    let macvlan = format!("{plugins}/main/macvlan");
+    let cni = module(
+        "cniplugins",
+        "-s -w",
+        &[("portmap", &portmap), ("loopback", &loopback), ("macvlan", &macvlan)],
+    )?;
     Ok(Programs { kube, coredns, cni })
 }
 
@@ -188,6 +193,8 @@ fn build(
                     if output.ends_with(".test") { &["test", "-c", "-vet=off"] } else { &["build"] };
                 let mut go = command("nice", ["go"]);
                 go.args(verb).args(["-trimpath", "-buildvcs=false", "-ldflags", flags]);
+                // The linker would drop the debug data anyway, and the compiler is faster with fewer collections.
+                go.arg("-gcflags=all=-dwarf=false").env("GOGC", "400");
                 go.arg("-o").arg(draft.join(output)).arg(package).current_dir(module);
                 // Use neither another Go toolchain nor a C compiler.
                 go.env("CGO_ENABLED", "0").env("GOTOOLCHAIN", "local").env("GOFLAGS", "-mod=readonly");

@@ -22,8 +22,7 @@ pub fn make_image(cache: &Cache, checkout: &Path, name: &str, archive: &Path) ->
 
 /// Runs `make release` into `folder`, and adds the image in the lab's format as `image.tar`.
 pub fn make_release(cache: &Cache, checkout: &Path, name: &str, folder: &Path) -> Result<()> {
-    let target = format!("CARGO_TARGET_DIR={}", cache.root().join("package-target").display());
-    let arguments = ["release", &format!("RELEASE_DIR={}", folder.display()), &target, "CARGO_INCREMENTAL=0"];
+    let arguments = ["release", &format!("RELEASE_DIR={}", folder.display())];
     make(cache, checkout, name, &folder.join("image.tar"), &arguments)
 }
 

@@ -37,11 +37,16 @@ pub fn enable(lab: &Lab) -> Result<Enabled<'_>> {
     Ok(Enabled((!was_on).then_some(lab)))
 }
 
-/// Installs the NetworkAttachmentDefinition CRD, and Multus on every node. The nodes must have a network.
-pub fn turn_on(lab: &Lab) -> Result<()> {
+/// Installs the NetworkAttachmentDefinition CRD.
+pub fn install_definition(lab: &Lab) -> Result<()> {
     api::apply(lab, include_str!("../manifests/secondary-networks.yaml"))?;
     let crd = "crd/network-attachment-definitions.k8s.cni.cncf.io";
-    api::kubectl(lab, ["wait", "--for=condition=Established", crd])?;
+    api::kubectl(lab, ["wait", "--for=condition=Established", crd]).map(drop)
+}
+
+/// Installs the NetworkAttachmentDefinition CRD, and Multus on every node. The nodes must have a network.
+pub fn turn_on(lab: &Lab) -> Result<()> {
+    install_definition(lab)?;
     let multus = programs::multus(&lab.cache)?;
     for node in lab.nodes()? {
         let primary = configurations(lab, &node)?
