@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
-use released::{commands, metrics, rust, schemas, snapshot, snapshot_path};
+use released::{commands, declarations, metrics, rust, schemas, snapshot, snapshot_path};
 
 fn main() -> Result<()> {
     let arguments: Vec<_> = std::env::args_os().skip(1).map(PathBuf::from).collect();
@@ -22,5 +22,9 @@ fn main() -> Result<()> {
     for (name, code) in rust::snapshots(rustdoc)? {
         std::fs::write(snapshot_path(&format!("rust/{name}.txt")), code)?;
     }
+
+    let declared = declarations::of_workspace(source)?;
+    let lines: String = declared.into_keys().map(|line| line + "\n").collect();
+    std::fs::write(snapshot_path("public.txt"), lines)?;
     Ok(())
 }

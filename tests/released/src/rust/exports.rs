@@ -76,10 +76,12 @@ impl Crates {
             return Some(item);
         }
         let (path, "module") = item.definition() else { return None };
-        path[1..].iter().try_fold(root(self.0.get(path[0])?), |parent, name| {
-            let mut items = elements(&parent.inner().1["items"]).map(|id| parent.at(id));
-            items.find(|item| item.name() == *name && item.inner().0 == "module")
-        })
+
+        // Its parent may be private, so no public path need lead to it.
+        let document = self.0.get(path[0])?;
+        let mut items =
+            document["index"].as_object()?.values().map(|json| Item { document, id: &json["id"] });
+        items.find(|item| item.inner().0 == "module" && item.definition().0 == path)
     }
 
     /// What a module exports, and under which names.
