@@ -9,8 +9,10 @@ LAB := target/debug/lab
 E2E_LAB ?= e2e
 # One selection of packages gives dependencies one set of features, so that each is compiled once.
 NEXTEST := scripts/nextest.sh run --workspace
+# Unlike --tests, this includes the targets that plain `cargo test` leaves out.
+ALL_TESTS := --lib --bins --test '*'
 # What `make e2e` runs: modules, MODULE::PREFIX, or @PART of tests/e2e/plan.txt.
-E2E_FILES ?= @test
+E2E_FILES ?= @test @ci
 # The parts of `make test-extended`. Each is a target test-PART.
 PARTS ?= features combined faults ipv4 ipv6 start ha nodes overload upgrade migrate platforms versions package kernel datapath ipvs ipsec evpn kubeadm cilium ovn secondary kubevirt interconnection storage dpdk sriov
 # The default SUITEs are those of docs/reference/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
@@ -27,13 +29,12 @@ VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 IMAGE ?= docker.io/weir/weir:v$(VERSION)
 RELEASE_DIR ?= target/weir-$(VERSION)
 CONTAINER_TOOL ?= $(if $(shell command -v buildah),buildah,docker)
-IMAGE_ARGS := BASE_IMAGE RUST_IMAGE GO_IMAGE CARGO_PROFILE
+IMAGE_ARGS := BASE_IMAGE RUST_IMAGE GO_IMAGE CARGO_PROFILE OVN OVN_SKIP_PATCHES WEIR_DEBIAN_MIRROR WEIR_DEBIAN_SNAPSHOT
 BUILD_IMAGE = BUILDAH_LAYERS=true DOCKER_BUILDKIT=1 $(CONTAINER_TOOL) build $(if $(PLATFORM),--platform $(PLATFORM))
-REPLACES_OVN := $(if $(filter stable,$(OVN)),,yes)
 # A Debian machine downloads OVN for its own platform, with its own mirror and settings. Otherwise the build does.
 HAS_DEBIAN_MIRROR = $(shell apt-get indextargets 'Origin: Debian' 'Label: Debian' 2>/dev/null | head -c 1)
-OVN_CONTEXT = $(if $(or $(findstring /,$(OVN)),$(if $(PLATFORM),,$(HAS_DEBIAN_MIRROR))),scripts/ovn.sh '$(OVN)',echo scripts)
-build_args = $(foreach name,$(1),$(if $($(name)),--build-arg $(name)=$($(name))))
+OVN_FILES = $(if $(or $(findstring /,$(OVN)),$(if $(PLATFORM),,$(HAS_DEBIAN_MIRROR))),scripts/ovn.sh '$(OVN)',true)
+build_args = $(foreach name,$(1),$(if $($(name)),--build-arg '$(name)=$($(name))'))
 # What `make bench-controller` measures; see docs/reference/performance.md.
 BENCH_NAME ?= Weir
 BENCH_COMMAND ?= target/release/kube-ovn-controller --enable-anp=true
@@ -43,11 +44,14 @@ RIG = WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_LAB_PROGRAM=$(LAB)
 NODE_CRATES := -p daemon -p gateway
 LIFECYCLE := test-start test-ha test-nodes test-overload test-upgrade test-migrate test-platforms test-versions test-package test-secondary test-kubevirt test-interconnection test-storage test-dpdk
 SOAKS := soak-faults soak-memory soak-planted
+# Scripts that are older than the check.
+BEFORE_SHELLCHECK := cli/tests/fake-kubectl.sh cni/build-arm64.sh deploy/scripts/bridges.sh deploy/scripts/flows.sh \
+  deploy/scripts/start-ovn-central.sh deploy/scripts/start-ovs-ovn.sh scripts/bench-ovsdb.sh scripts/fuzz.sh tests/lab/guest-init.sh
 export CARGO_TERM_COLOR ?= never
 # An error's context says where it arose; a backtrace would bury it.
 export RUST_LIB_BACKTRACE ?= 0
 
-.PHONY: $(LIFECYCLE) $(SOAKS) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-sriov bench-dpdk test-datapath test-ipvs test-ipsec test-evpn test-kubeadm test-cilium build check-unit doctests site list-parts qualify advisories
+.PHONY: $(LIFECYCLE) $(SOAKS) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-sriov bench-dpdk test-datapath test-ipvs test-ipsec test-evpn test-kubeadm test-cilium build prepare basic-tools e2e-main ci lint-tools check-unit doctests site list-parts qualify advisories
 .PHONY: bench-programs release image image-dpdk help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-rows bench-data-plane bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-cluster soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
@@ -64,17 +68,15 @@ $(LAB): bootstrap
 
 # buildah 1.28 skips a stage that only an argument's default selects, so PROGRAMS is passed.
 image: ## Build the image with buildah or docker (IMAGE, PLATFORM, OVN); see docs/start/install.md
-	@$(OVN_CONTEXT) >/dev/null
-	$(BUILD_IMAGE) --file deploy/Dockerfile --tag $(IMAGE)$(if $(REPLACES_OVN),-stable) --build-arg PROGRAMS=compiled \
-	  --build-arg UPDATED=$$(date -u +%F) $(call build_args,$(IMAGE_ARGS)) $(IMAGE_FLAGS) .
-	$(if $(REPLACES_OVN),$(BUILD_IMAGE) --file deploy/ovn.Dockerfile --tag $(IMAGE) --build-arg WEIR_IMAGE=$(IMAGE)-stable \
-	  --build-context deploy=deploy --build-arg UPDATED=$$(date -u +%F) $(call build_args,BASE_IMAGE OVN) $(IMAGE_FLAGS) "$$($(OVN_CONTEXT))")
+	files=$$($(OVN_FILES)) && today=$$(date -u +%F) && \
+	  $(BUILD_IMAGE) --file deploy/Dockerfile --tag $(IMAGE) --build-arg PROGRAMS=compiled $${files:+--build-context "ovn-files=$$files"} \
+	  --build-arg UPDATED=$$today $(if $(OVN),--build-arg OVN_UPDATED=$$today) $(call build_args,$(IMAGE_ARGS)) $(IMAGE_FLAGS) .
 
 image-dpdk: image ## Build the variant for DPDK nodes, as IMAGE-dpdk; see docs/tasks/dpdk.md
 	$(BUILD_IMAGE) --file deploy/dpdk.Dockerfile --tag $(IMAGE)-dpdk --build-arg WEIR_IMAGE=$(IMAGE) $(IMAGE_FLAGS) deploy/scripts
 
 release: image ## Write the image, the chart, the static CLI, SBOMs and checksums to RELEASE_DIR
-	@scripts/release.sh $(VERSION) $(RELEASE_DIR) $(IMAGE) $(or $(CARGO_PROFILE),dist) $(CONTAINER_TOOL)
+	@scripts/release.sh $(VERSION) $(RELEASE_DIR) $(IMAGE) $(CONTAINER_TOOL)
 
 lab: $(LAB) ## Start a two-node cluster with Weir and check it
 	@$(LAB) demo --nodes 2 --set webhook.enabled=true,tenantNetworks.enabled=true
@@ -88,8 +90,18 @@ tools: $(LAB) ## Install and build what tests need (cached for all clones)
 check: ## The fast loop, without root: lints, unit tests, and the interfaces of the last release
 	@scripts/stages.sh lint check-unit
 
-test: ## What CI runs: lints, unit and integration tests, and every feature once on a lab
-	@scripts/stages.sh lint build tools unit doctests e2e
+test: ## Unit and integration tests, and the main features on a lab
+	@scripts/stages.sh prepare unit e2e-main
+
+ci: ## What CI runs: `make test`, the lints, the doctests, and every other feature once on a lab
+	@scripts/ci.sh $(LAB) $(E2E_LAB)
+
+# Installing the tools keeps only one CPU busy, and so do parts of the build.
+prepare: $(LAB)
+	@$(MAKE) --no-print-directory --jobs=2 --old-file=$(LAB) --old-file=bootstrap build basic-tools
+
+basic-tools: $(LAB)
+	@$(LAB) tools --basic
 
 test-extended: ## All other tests, in parts (PARTS)
 	@scripts/stages.sh --keep-going $(addprefix test-,$(PARTS))
@@ -98,23 +110,28 @@ list-parts:
 	@echo $(addprefix test-,$(PARTS))
 
 qualify: ## Run every test, conformance suite and soak-cluster, or ONLY some, and record the results; resumes. See docs/design/releasing.md
-	@scripts/qualify.sh 'test $(addprefix test-,$(PARTS)) $(addprefix conformance-,$(SUITE)) $(SOAKS)' '$(ONLY)'
+	@scripts/qualify.sh 'ci $(addprefix test-,$(PARTS)) $(addprefix conformance-,$(SUITE)) $(SOAKS)' '$(ONLY)'
 
 advisories: bootstrap ## Check the dependencies against the RustSec database; needs the internet
 	@scripts/check-deps.sh advisories
 
+# Without MAKEFLAGS, Cargo uses every CPU instead of the two jobs of `prepare`.
 build: bootstrap ## Build all programs and tests; target/cargo-timings has the time of each
-	@$(CARGO) build --workspace --bins --tests --timings
+	@MAKEFLAGS= $(CARGO) test --workspace --no-run $(ALL_TESTS) --timings
+	@MAKEFLAGS= $(CARGO) build --workspace --bins --timings
 	@scripts/dependency-cache.sh save
 
 check-unit: bootstrap
 	@$(CARGO) build -q --workspace --bins
-	@$(NEXTEST) --profile check --lib --bins --test names --test pages
+	@$(NEXTEST) --profile check --lib --bins --test names --test additions --test pages
 
-doctests: $(LAB) tools
+doctests: $(LAB)
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test -q --workspace --doc
 
-ui-tools: bootstrap
+lint-tools: bootstrap
+	@scripts/bootstrap.sh lint
+
+ui-tools: lint-tools
 	@cd cli/ui && { [ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --silent --no-audit --no-fund; }
 
 site: bootstrap ## Build the manual into target/site/html, and check its links
@@ -126,13 +143,9 @@ lint: bootstrap ui-tools site ## Format, clippy, dependency policy, generated fi
 	@$(CARGO) fmt --all --check
 	@echo "== clippy"
 	@$(CARGO) clippy -q --workspace --all-targets -- -D warnings
+	@$(CARGO) clippy -q --workspace --test '*' -- -D warnings
 	@echo "== shellcheck"
-	@shellcheck scripts/figures.sh scripts/e2e.sh scripts/bootstrap.sh scripts/check-deps.sh cli/src/commands/uninstall/switch.sh \
-	  scripts/e2e-tests.sh scripts/nextest.sh scripts/dependency-cache.sh scripts/stages.sh scripts/release.sh \
-	  scripts/site.sh scripts/tool.sh scripts/ovn.sh deploy/ovn-packages.sh scripts/qualify.sh \
-	  deploy/scripts/dpdk.sh deploy/scripts/southbound.sh deploy/scripts/start-ic-db.sh deploy/scripts/watchdog.sh deploy/scripts/healthcheck.sh \
-	  deploy/scripts/start-ipsec.sh deploy/scripts/supervise.sh deploy/scripts/ipsec/command.sh tests/lab/kernel/*.sh tests/lab/kubevirt/*.sh \
-	  tests/lab/cilium/*.sh tests/lab/cri-o/*.sh cli/src/commands/migrate/node.sh tests/e2e/lifecycle/migrate/stand-in.sh
+	@shellcheck $(filter-out $(BEFORE_SHELLCHECK),$(wildcard $(shell git ls-files --cached --others --exclude-standard '*.sh')))
 	@echo "== actionlint"
 	@if command -v micromamba >/dev/null; then scripts/tool.sh actionlint 1.7.12; fi
 	@echo "== go vet"
@@ -144,15 +157,19 @@ lint: bootstrap ui-tools site ## Format, clippy, dependency policy, generated fi
 	@echo "== dependency policy"
 	@scripts/check-deps.sh
 
-unit: $(LAB) tools ## Unit, property, golden and integration tests with real OVS and OVN (TEST_FLAGS, for nextest)
+unit: $(LAB) basic-tools ## Unit, property, golden and integration tests with real OVS and OVN (TEST_FLAGS, for nextest)
 	@echo "== unit and integration tests"
 	@$(CARGO) build -q --workspace --bins
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_CNI_TOOLS="$$($(LAB) cni-tools)" WEIR_HELM="$$($(LAB) helm-path)" \
-	  $(NEXTEST) --tests $(TEST_FLAGS)
+	  $(NEXTEST) $(ALL_TESTS) $(if $(findstring --run-ignored,$(TEST_FLAGS)),--ignore-default-filter,--run-ignored all) $(TEST_FLAGS)
 
 e2e: $(LAB) tools ## End-to-end tests on a separate lab
 	@echo "== end-to-end tests"
 	@scripts/e2e.sh $(LAB) $(E2E_LAB) dual $(E2E_FILES)
+
+e2e-main: $(LAB)
+	@echo "== end-to-end tests of the main features"
+	@scripts/e2e.sh $(LAB) $(E2E_LAB) dual @test
 
 test-features test-combined test-faults: test-%: $(LAB) tools
 	@scripts/e2e.sh $(LAB) $(E2E_LAB) dual @$*
@@ -180,7 +197,7 @@ test-old-schemas:
 test-ovn: $(LAB) tools
 	@$(MAKE) --no-print-directory unit OVN=stable TEST_FLAGS='northd:: costs:: kernel::restart::'
 	@WEIR_OVN=stable WEIR_NEXT_OVN='$(OVN)' $(NEXTEST) --profile lab --test lifecycle --no-capture ovn::
-	@$(MAKE) --no-print-directory e2e OVN=stable E2E_FILES='@test services::udp_affinity'
+	@$(MAKE) --no-print-directory e2e OVN=stable E2E_FILES='@test @ci services::udp_affinity'
 
 # Not nextest, which would boot a guest for each test.
 DAEMON_TESTS = scripts/nextest.sh list --workspace --test integration --list-type binaries-only --message-format json | \
@@ -275,7 +292,7 @@ $(SOAKS): soak-%: $(LAB) tools
 	@$(NEXTEST) --profile lab --test lifecycle --no-capture soak::$*
 
 soak-ovsdb: $(LAB) tools ## The OVSDB client on real clusters (WEIR_LEADER_CHANGES=200, WEIR_CUTS=40, ...)
-	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test -p ovsdb --tests --no-fail-fast -- --ignored --nocapture --test-threads=1 soak_
+	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test -p ovsdb --test integration --no-fail-fast -- --ignored --nocapture --test-threads=1 soak_
 
 soak-cni: $(LAB) tools ## 1,000 ADD and DEL cycles, and bursts of up to 500 pods
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test -q -p daemon --test integration -- --ignored --nocapture --test-threads=1 soak_

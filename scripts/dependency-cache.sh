@@ -21,14 +21,16 @@ restore)
   mv $draft target/debug
   ;;
 save)
-  key=$({ rustc -vV; cat Cargo.lock Cargo.toml ./*/Cargo.toml ./*/*/Cargo.toml; } | sha256sum)
-  [ "$key" != "$(cat "$cache/key" 2>/dev/null)" ] || exit 0
   mkdir -p $draft/debug
   cp -al target/debug/{.fingerprint,build,deps} $draft/debug
   cargo clean --quiet --workspace --target-dir $draft
-  rm -rf "$cache/key" "$cache/debug"
-  cp -a --reflink=auto $draft/debug "$cache"
-  echo "$key" >"$cache/key"
+  # The key lists the cached units, whose names have a hash of the compiler, the profile and the features.
+  units=$(ls $draft/debug/.fingerprint)
+  if [ ! -e "$cache/key" ] || grep -qvxFf "$cache/key" <<<"$units"; then
+    rm -rf "$cache/key" "$cache/debug"
+    cp -a --reflink=auto $draft/debug "$cache"
+    echo "$units" >"$cache/key"
+  fi
   rm -rf $draft
   ;;
 *)

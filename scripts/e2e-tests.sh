@@ -8,7 +8,10 @@ cd "$(dirname "$0")/.."
 seed=${SEED:-$RANDOM}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-nextest() { scripts/nextest.sh "$1" --workspace --test integration --profile lab "${@:2}"; }
+
+# Cargo runs only here, so that another build does not hold up the tests with its lock.
+scripts/nextest.sh list --workspace --test integration --list-type binaries-only --message-format json >"$work/binaries.json"
+nextest() { scripts/nextest.sh "$1" --binaries-metadata "$work/binaries.json" --profile lab "${@:2}"; }
 
 # Writes "MODE TEST" for each selected test.
 nextest list --message-format oneline | awk -v seed="$seed" -v wanted="$*" '
@@ -16,7 +19,7 @@ nextest list --message-format oneline | awk -v seed="$seed" -v wanted="$*" '
   NR == FNR { if (NF && !/^#/) { prefix[++rows] = $1; mode[rows] = $2; $1 = $2 = ""; parts[rows] = $0 " " } next }
   {
     for (row = 1; row <= rows && index($2, prefix[row]) != 1; row++);
-    if (mode[row] !~ /^(alone|shared)$/ || parts[row] !~ / (test|features|combined|faults) /) {
+    if (mode[row] !~ /^(alone|shared)$/ || parts[row] !~ / (test|ci|features|combined|faults) /) {
       print "e2e: tests/e2e/plan.txt has no valid line for " $2 >"/dev/stderr"; failed = 1
     }
     selected = !count

@@ -24,7 +24,6 @@ jobs:
         - /mnt/weir-cache:/var/cache/weir
     env:
       CARGO_INCREMENTAL: "0"
-      CARGO_PROFILE_DEV_DEBUG: "false"
       WEIR_CACHE: /var/cache/weir
       TARGET: ${{ inputs.target }}
     steps:
@@ -39,6 +38,17 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - uses: actions/cache@v4
+        with:
+          path: |
+            /usr/local/cargo/registry
+            /var/cache/weir/dependencies
+            /var/cache/weir/gobgp
+            /var/cache/weir/multus
+            /var/cache/weir/ovn
+            /var/cache/weir/ovn-packages
+          key: weir-${{ inputs.target }}-${{ hashFiles('Cargo.*', 'deploy/ovn/**', 'tests/lab/go/**') }}
+          restore-keys: weir-ci-
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make "$TARGET"
       - if: failure()

@@ -16,4 +16,4 @@ jobs:
   test:
     uses: ./.github/workflows/make.yaml
     with:
-      target: test
+      target: ci

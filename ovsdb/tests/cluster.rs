@@ -1,7 +1,5 @@
 //! Tests the `real::Cluster` helper that other tests rely on.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
 use ovsdb::Endpoint;
 use ovsdb::testing::real::{Cluster, Place, Root};
 use serde_json::json;

@@ -1,10 +1,6 @@
 //! Every way a real server refuses a transaction: the error kind, the retry advice, and whether the client's
 //! check finds it too.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::process::{Child, Command};
 
@@ -16,12 +12,15 @@ use ovsdb::{
     Atom, Endpoint, Mutator, Operation, Options, Session, TransactError, TransactErrorKind,
     TransactionBuilder, Uuid, Value,
 };
-use support::Generator;
 use test_support::WAIT;
 
+use crate::support::Generator;
+
 fn connect(endpoint: Endpoint) -> Session {
-    let options =
-        Options { request_timeout: support::PATIENCE, ..Options::new(vec![endpoint], "OVN_Northbound") };
+    let options = Options {
+        request_timeout: crate::support::PATIENCE,
+        ..Options::new(vec![endpoint], "OVN_Northbound")
+    };
     // The session lives by its handle; nobody needs the events.
     Session::connect(options).0
 }
@@ -193,7 +192,7 @@ async fn a_full_disk_is_reported_and_a_retry_succeeds() {
     command.arg(format!("--unixctl={}", disk.path("ctl"))).arg(disk.path("db"));
     disk.server = Some(command.spawn().unwrap());
     let session = connect(Endpoint::Unix(disk.path("db.sock").into()));
-    assert!(tokio::time::timeout(support::PATIENCE, session.synced()).await.unwrap());
+    assert!(tokio::time::timeout(crate::support::PATIENCE, session.synced()).await.unwrap());
     // Everything but what the server has taken is filled up.
     let filler = disk.path("filler");
     let _ = std::fs::write(&filler, vec![0u8; 1 << 20]);
@@ -202,5 +201,8 @@ async fn a_full_disk_is_reported_and_a_retry_succeeds() {
     println!("{error}");
     assert_eq!((&error.kind, error.retry()), (&TransactErrorKind::Io, Retry::Later), "{error}");
     std::fs::remove_file(filler).unwrap();
-    WAIT.within(support::PATIENCE).until_ok(async || session.transact(operations()).await).await.unwrap();
+    WAIT.within(crate::support::PATIENCE)
+        .until_ok(async || session.transact(operations()).await)
+        .await
+        .unwrap();
 }

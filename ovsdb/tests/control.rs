@@ -1,9 +1,5 @@
 //! Control sockets of real daemons.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::process::{Child, Command};
 use std::time::Duration;
 
@@ -21,7 +17,7 @@ async fn until<T: std::fmt::Debug, F: Future<Output = Result<T, Error>>>(
         Ok(answer) if wanted(&answer) => Ok(answer),
         other => Err(other),
     };
-    WAIT.within(support::PATIENCE).until_ok(attempt).await.unwrap()
+    WAIT.within(crate::support::PATIENCE).until_ok(attempt).await.unwrap()
 }
 
 #[tokio::test]

@@ -4,17 +4,13 @@
 //! Everything is checked by `mirror`: no acknowledged write lost, no partial
 //! replica visible, nothing applied twice.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod mirror;
-mod support;
-
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use mirror::{Load, Mirror, leader_dump, options};
 use ovsdb::testing::real::{Cluster, Place, Root};
+
+use crate::mirror::{Load, Mirror, leader_dump, options};
 
 const DATABASE: &str = "OVN_Northbound";
 const INNER: &str = "WEIR_TEST_INNER";
@@ -29,7 +25,7 @@ fn in_namespaces(test: &str, inner: impl Future<Output = ()>) {
     let status = Command::new("unshare")
         .args(["--net", "--mount", "--"])
         .arg(std::env::current_exe().unwrap())
-        .args(["--exact", test, "--nocapture", "--include-ignored"])
+        .args(["--exact", &format!("cuts::{test}"), "--nocapture", "--include-ignored"])
         .env(INNER, "1")
         .status()
         .expect("unshare (util-linux)");
@@ -199,7 +195,12 @@ async fn disk_full() {
         // The cluster goes on with the other two.
         let (before, begin) = (writer.counts.committed, std::time::Instant::now());
         while writer.counts.committed < before + 5 {
-            assert!(begin.elapsed() < mirror::PATIENCE, "{:?} {:?}", writer.counts, writer.session.state());
+            assert!(
+                begin.elapsed() < crate::mirror::PATIENCE,
+                "{:?} {:?}",
+                writer.counts,
+                writer.session.state()
+            );
             writer.submit(load.transaction());
             writer.answers().await;
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;

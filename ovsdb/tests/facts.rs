@@ -1,15 +1,12 @@
 //! Surprising server behavior, each case shown on a real server.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::time::Duration;
 
 use ovsdb::testing::real::{Cluster, Server};
 use ovsdb::{Event, EventStream, LockState, Operation, Options, Session, TransactErrorKind, Uuid, Value};
-use support::{dump, next, replaced};
 use test_support::WAIT;
+
+use crate::support::{dump, next, replaced};
 
 fn switch(name: &str) -> Operation {
     Operation::insert("Logical_Switch").column("name", name).build()
@@ -211,5 +208,8 @@ fn count(replica: &ovsdb::Replica, prefix: &str) -> usize {
 
 /// Repeats an idempotent transaction until it is known to be committed.
 async fn certainly(session: &Session, operations: impl Fn() -> Vec<Operation>) {
-    WAIT.within(support::PATIENCE).until_ok(async || session.transact(operations()).await).await.unwrap();
+    WAIT.within(crate::support::PATIENCE)
+        .until_ok(async || session.transact(operations()).await)
+        .await
+        .unwrap();
 }

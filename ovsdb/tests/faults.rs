@@ -1,9 +1,5 @@
 //! What a session does when servers, networks and consumers misbehave.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -11,9 +7,10 @@ use ovsdb::testing::northbound;
 use ovsdb::testing::real::{Cluster, Server};
 use ovsdb::{Event, Operation, Options, Session, TransactErrorKind, Uuid, Value};
 use serde_json::json;
-use support::fake::{Fake, Proxy};
-use support::{Model, disconnected, dump, follow, next, replaced};
 use test_support::eventually;
+
+use crate::support::fake::{Fake, Proxy};
+use crate::support::{Model, disconnected, dump, follow, next, replaced};
 
 /// Impatient, so that tests are quick; nothing here depends on exact times.
 fn options(endpoints: Vec<ovsdb::Endpoint>) -> Options {

@@ -1,15 +1,12 @@
 //! A network that drops packets silently, between real sockets of the kernel.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use ovsdb::testing::real::Server;
 use ovsdb::{Endpoint, Event, Operation, Options, Session, TransactErrorKind};
-use support::{disconnected, next, replaced};
+
+use crate::support::{disconnected, next, replaced};
 
 const INNER: &str = "WEIR_TEST_INNER";
 const PORT: u16 = 16641;
@@ -19,7 +16,7 @@ fn in_namespace(test: &str) {
     let status = Command::new("unshare")
         .args(["--net", "--"])
         .arg(std::env::current_exe().unwrap())
-        .args(["--exact", test, "--nocapture"])
+        .args(["--exact", &format!("network::{test}"), "--nocapture"])
         .env(INNER, "1")
         .status()
         .expect("unshare (util-linux)");
@@ -47,7 +44,7 @@ fn dropped_packets_are_noticed_busy_or_idle_and_healed_quickly() {
         let server = Server::northbound().unwrap();
         let listen = format!("ptcp:{PORT}:127.0.0.1");
         let control = server.control_socket();
-        ovsdb::unixctl::call(&control, "ovsdb-server/add-remote", &[&listen], support::PATIENCE)
+        ovsdb::unixctl::call(&control, "ovsdb-server/add-remote", &[&listen], crate::support::PATIENCE)
             .await
             .unwrap();
         let endpoint = Endpoint::Tcp { host: "127.0.0.1".into(), port: PORT };

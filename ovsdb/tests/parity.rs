@@ -1,10 +1,6 @@
 //! The in-process server against a real ovsdb-server: the same random requests to
 //! both, then the same replies, the same updates and the same contents.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod wire;
-
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -14,8 +10,9 @@ use ovsdb::{Endpoint, Schema};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use serde_json::{Value as Json, json};
-use wire::requests::{DATABASE, Requests, schema};
-use wire::{Client, Names, by_monitor, canonical};
+
+use crate::wire::requests::{DATABASE, Requests, schema};
+use crate::wire::{Client, Names, by_monitor, canonical};
 
 /// The two servers.
 struct Pair {

@@ -1,9 +1,5 @@
 //! The whole protocol from the client's side, against a real ovsdb-server.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
@@ -14,8 +10,9 @@ use ovsdb::{
     Session, TransactErrorKind, Uuid, Value,
 };
 use serde_json::json;
-use support::fake::Fake;
-use support::{Generator, Model, disconnected, dump, next, replaced};
+
+use crate::support::fake::Fake;
+use crate::support::{Generator, Model, disconnected, dump, next, replaced};
 
 const SWITCH: &str = "Logical_Switch";
 
@@ -55,7 +52,7 @@ async fn calls_about_the_server_are_answered() {
     assert_eq!(error, "unknown database");
     let id = session.server_id().await.unwrap();
     assert_eq!(session.server_id().await.unwrap(), id);
-    assert!(session.echo().await.unwrap() < support::PATIENCE);
+    assert!(session.echo().await.unwrap() < crate::support::PATIENCE);
     replaced(&mut events).await;
     server.resume().unwrap();
     disconnected(&mut events).await;

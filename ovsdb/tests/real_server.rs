@@ -1,15 +1,12 @@
 //! The client and the in-memory database against a real ovsdb-server.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::collections::BTreeMap;
 
 use ovsdb::testing::real::Server;
 use ovsdb::testing::{Database, northbound};
 use ovsdb::{Event, Operation, Options, Session, TransactErrorKind, Uuid, Value};
-use support::{Generator, Model, disconnected, dump, follow, next, replaced};
+
+use crate::support::{Generator, Model, disconnected, dump, follow, next, replaced};
 
 fn options(server: &Server) -> Options {
     follow(Options::new(vec![server.endpoint()], "OVN_Northbound"), &northbound())
@@ -243,10 +240,12 @@ async fn thousands_of_pipelined_transactions_are_answered_in_order() {
 async fn control_sockets_answer() {
     let server = Server::northbound().unwrap();
     let socket = server.control_socket();
-    let version = ovsdb::unixctl::call(&socket, "version", &[], support::PATIENCE).await.unwrap();
+    let version = ovsdb::unixctl::call(&socket, "version", &[], crate::support::PATIENCE).await.unwrap();
     assert!(version.contains("ovsdb-server"), "{version}");
-    let dbs = ovsdb::unixctl::call(&socket, "ovsdb-server/list-dbs", &[], support::PATIENCE).await.unwrap();
+    let dbs =
+        ovsdb::unixctl::call(&socket, "ovsdb-server/list-dbs", &[], crate::support::PATIENCE).await.unwrap();
     assert!(dbs.contains("OVN_Northbound"), "{dbs}");
-    let refused = ovsdb::unixctl::call(&socket, "no/such", &["x"], support::PATIENCE).await.unwrap_err();
+    let refused =
+        ovsdb::unixctl::call(&socket, "no/such", &["x"], crate::support::PATIENCE).await.unwrap_err();
     assert!(matches!(refused, ovsdb::unixctl::Error::Refused(_)), "{refused}");
 }

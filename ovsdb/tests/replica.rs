@@ -4,14 +4,10 @@
 //! No acknowledged write is lost, no partial replica is visible, nothing is
 //! applied twice: see `mirror`. Longer runs: `make soak`.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod mirror;
-mod support;
-
-use mirror::{Load, Mirror, leader_dump, options, server_dump};
 use ovsdb::testing::real::{Cluster, Place, Root, Server};
 use ovsdb::{Endpoint, Event, Operation, Session};
+
+use crate::mirror::{Load, Mirror, leader_dump, options, server_dump};
 
 const DATABASE: &str = "OVN_Northbound";
 
@@ -260,7 +256,7 @@ async fn a_leader_that_dies_after_replicating_has_committed() {
     session.submit(7, vec![Operation::insert("Address_Set").column("name", "late").build()]);
     let (mut replied, mut seen) = (false, false);
     while !(replied && seen) {
-        match support::next(&mut events).await {
+        match crate::support::next(&mut events).await {
             Event::Reply { tag: 7, result } => {
                 let error = result.unwrap_err();
                 assert!(!error.retryable(), "blind repetition would write twice: {error}");

@@ -1,16 +1,13 @@
 //! What sessions do when endpoints change, calls hang, and others misbehave.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::time::{Duration, Instant};
 
 use ovsdb::testing::real::{Cluster, Server};
 use ovsdb::{Change, Event, Filter, Operation, Options, Session, TransactErrorKind, Value};
 use serde_json::json;
-use support::fake::{Fake, Proxy};
-use support::{Model, disconnected, dump, next, replaced};
+
+use crate::support::fake::{Fake, Proxy};
+use crate::support::{Model, disconnected, dump, next, replaced};
 
 fn options(endpoints: Vec<ovsdb::Endpoint>) -> Options {
     let mut options = Options::new(endpoints, "OVN_Northbound").table("Logical_Switch", ["name", "ports"]);

@@ -1,18 +1,15 @@
 //! TLS against a real ovsdb-server, with certificates of the kind that OVS makes: no
 //! name that could be checked.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod support;
-
 use std::path::PathBuf;
 use std::time::Duration;
 
 use ovsdb::testing::real::{Place, Root, Server};
 use ovsdb::{Endpoint, Event, EventStream, Operation, Options, Session, TlsFiles};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
-use support::{disconnected, next, replaced};
 use test_support::WAIT;
+
+use crate::support::{disconnected, next, replaced};
 
 /// An authority, and a directory with what it issued.
 struct Authority {
@@ -108,7 +105,7 @@ async fn refusal(endpoint: &Endpoint, files: TlsFiles) -> String {
         assert!(!session.state().synced, "it connected");
         session.state().last_error.ok_or("neither error nor connection")
     };
-    WAIT.within(support::PATIENCE).every(Duration::from_millis(5)).until_ok(error).await.unwrap()
+    WAIT.within(crate::support::PATIENCE).every(Duration::from_millis(5)).until_ok(error).await.unwrap()
 }
 
 async fn connected(events: &mut EventStream) -> Endpoint {
@@ -135,7 +132,7 @@ async fn certificates_of_one_authority_trust_each_other_whatever_their_names() {
     assert_eq!(session.transact(vec![read]).await.unwrap()[0].rows.as_ref().unwrap().len(), 20_001);
     // The same content without TLS.
     let plain = Options::new(vec![server.endpoint()], "OVN_Northbound").table("Logical_Switch", ["name"]);
-    assert_eq!(support::dump(&plain).await.row_count(), 20_001);
+    assert_eq!(crate::support::dump(&plain).await.row_count(), 20_001);
 }
 
 #[tokio::test]
@@ -171,7 +168,9 @@ async fn what_cannot_be_trusted_is_refused_with_the_reason() {
     assert!(text.contains("/nonexistent/cacert") && text.contains("mount it"), "{text}");
     // None given at all.
     let (session, _events) = Session::connect(Options { tls: None, ..options(&endpoint, files.client()) });
-    WAIT.within(support::PATIENCE).expect("an error", async || session.state().last_error.is_some()).await;
+    WAIT.within(crate::support::PATIENCE)
+        .expect("an error", async || session.state().last_error.is_some())
+        .await;
     assert!(session.state().last_error.unwrap().contains("Options::tls"));
 }
 

@@ -83,6 +83,7 @@ fn by_name(objects: Vec<Value>) -> BTreeMap<String, Value> {
     "admissionPolicy": {"enabled": false},
     "controller": {"vpcNamespaces": "warn", "flowBudget": 0, "namespaceFlowBudget": 20_000_000},
 }))]
+#[ignore = "needs Helm"]
 fn both_render_the_same_objects(#[case] overrides: Value) {
     let values = with_member(&overrides);
     let mut from_helm = by_name(parse(&helm(&["template", "--no-hooks"], &values).unwrap()).unwrap());
@@ -118,6 +119,7 @@ fn both_render_the_same_objects(#[case] overrides: Value) {
 #[case(json!({"controller": {"vpcNamespaces": "off"}}), "/controller/vpcNamespaces")]
 #[case(json!({"controller": {"flowBudget": -1}}), "/controller/flowBudget")]
 #[case(json!({"tls": {"enabled": false, "nodeCertificates": true}}), "needs tls.enabled")]
+#[ignore = "needs Helm"]
 fn both_reject_mistakes(#[case] overrides: Value, #[case] message: &str) {
     let values = with_member(&overrides);
     let built_in = objects(&values, "net").unwrap_err().to_string();
@@ -133,6 +135,7 @@ fn both_reject_mistakes(#[case] overrides: Value, #[case] message: &str) {
 #[case("1.29.9", json!({"admissionPolicy": {"enabled": true}}), 4)]
 // What --reuse-values keeps of a release without the policy.
 #[case("1.34.4", json!({"admissionPolicy": null}), 4)]
+#[ignore = "needs Helm"]
 fn the_admission_policy_follows_the_cluster(
     #[case] version: &str,
     #[case] overrides: Value,
@@ -143,6 +146,7 @@ fn the_admission_policy_follows_the_cluster(
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn the_chart_passes_lint() {
     helm(&["lint", "--strict"], &with_member(&json!({}))).unwrap();
 }
@@ -151,6 +155,7 @@ fn the_chart_passes_lint() {
 #[case(json!({}), true)]
 #[case(json!({"tls": {"generate": false}}), false)]
 #[case(json!({"tls": {"enabled": false}}), false)]
+#[ignore = "needs Helm"]
 fn the_secret_is_generated_if_wanted(#[case] overrides: Value, #[case] wanted: bool) {
     let objects = parse(&helm(&["template"], &with_member(&overrides)).unwrap()).unwrap();
     let secret = objects.iter().find(|object| object["kind"] == "Secret");

@@ -136,6 +136,7 @@ mod real {
     }
 
     #[tokio::test]
+    #[ignore = "needs OVS and OVN"]
     async fn a_former_leader_writes_nothing() {
         let server = Server::northbound().unwrap();
         write_epoch(&server, json!({ "op": "insert" }), "old");

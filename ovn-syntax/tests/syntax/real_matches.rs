@@ -65,18 +65,21 @@ fn assert_agreement(mut texts: Vec<String>) -> usize {
 }
 
 #[test]
+#[ignore = "needs OVS and OVN"]
 fn real_ovn_agrees_on_the_examples() {
     let texts = VALID.iter().chain(INVALID.iter().map(|(text, _)| text));
     assert_eq!(assert_agreement(texts.map(|text| (*text).to_owned()).collect()), VALID.len());
 }
 
 #[test]
+#[ignore = "needs OVS and OVN"]
 fn real_ovn_agrees_on_generated_matches() {
     let valid = assert_agreement(samples(a_match(), 6000));
     assert!((1200..4800).contains(&valid), "{valid} valid matches: too one-sided a comparison");
 }
 
 #[test]
+#[ignore = "needs OVS and OVN"]
 fn real_ovn_agrees_on_the_type_and_width_of_every_symbol() {
     let absent =
         "reg10 xreg5 xxreg2 ct_label.blocked ct_label.natted ct_label.ecmp_reply_port ct.commit ct_zone";
@@ -94,6 +97,7 @@ fn real_ovn_agrees_on_the_type_and_width_of_every_symbol() {
 
 /// ovn-trace has no template variables, so the test fills them in as a chassis would.
 #[test]
+#[ignore = "needs OVS and OVN"]
 fn real_ovn_parses_templates_once_they_are_filled_in() {
     let templates = [
         ("ip4.src == ^v", "10.0.0.1"),
@@ -110,6 +114,7 @@ fn real_ovn_parses_templates_once_they_are_filled_in() {
 }
 
 #[test]
+#[ignore = "needs OVS and OVN"]
 fn real_northd_leaves_exactly_the_nesting_that_is_allowed() {
     for (depth, parses) in [(MAX_MATCH_NESTING, true), (MAX_MATCH_NESTING + 1, false)] {
         let acl = json!({

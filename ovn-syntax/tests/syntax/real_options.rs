@@ -86,16 +86,19 @@ fn port_name(n: usize) -> String {
 }
 
 #[test]
+#[ignore = "needs OVS and OVN"]
 fn real_ovn_knows_and_parses_every_dhcpv4_option() {
     check_dhcp(List::V4, "10.0.0.0/16", "dhcpv4_options", "put_dhcp_opts(", "DHCP_Options");
 }
 
 #[test]
+#[ignore = "needs OVS and OVN"]
 fn real_ovn_knows_and_parses_every_dhcpv6_option() {
     check_dhcp(List::V6, "fd00::/64", "dhcpv6_options", "put_dhcpv6_opts(", "DHCPv6_Options");
 }
 
 #[test]
+#[ignore = "needs OVS and OVN"]
 fn real_ovn_parses_every_ra_setting() {
     let cases = cases(List::Ra);
     let mut rows = Vec::new();

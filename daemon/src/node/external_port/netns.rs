@@ -113,6 +113,7 @@ mod real {
     use super::*;
 
     #[test]
+    #[ignore = "needs root"]
     fn a_named_namespace_outlives_its_handles_and_is_removed_by_name() {
         let folder = tempfile::tempdir().unwrap();
         let place = NetnsDir::of(folder.path());

@@ -94,6 +94,7 @@ mod real {
 
     /// A /proc path leads elsewhere once the PID is reused.
     #[test]
+    #[ignore = "needs root"]
     fn a_reused_path_is_not_the_same_namespace() {
         let (pods, anothers, host) =
             (Namespace::fresh().unwrap(), Namespace::fresh().unwrap(), Namespace::current().unwrap());

@@ -142,6 +142,7 @@ impl Driver {
 }
 
 #[tokio::test]
+#[ignore = "needs OVS and OVN"]
 async fn the_fence_holds_on_a_real_server() {
     let server = Server::northbound().unwrap();
     let mut first = Driver::new(&server);
