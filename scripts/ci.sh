@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs `make test`, and then the remaining checks of CI. The lints use the CPU time that the lab leaves.
+# Runs `make test`, the end-to-end tests of the other features on the same lab, and then the lints and doctests.
 # usage: ci.sh LAB-PROGRAM LAB-NAME
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -9,17 +9,13 @@ lab=$1 name=$2
 scripts/stages.sh ui-tools tools
 trap '"$lab" --name "$name" down' EXIT
 make --no-print-directory test KEEP=1
-scripts/stages.sh doctests
-
-chrt --idle 0 scripts/stages.sh lint >target/lint.log 2>&1 &
-lints=$!
 
 status=0
 echo "== end-to-end tests of the other features"
 WEIR_E2E_LAB=$name scripts/e2e-tests.sh @ci || status=$?
-wait $lints || status=$?
-cat target/lint.log
+"$lab" --name "$name" down
 
+scripts/stages.sh --keep-going lint doctests || status=$?
 scripts/dependency-cache.sh save
 printf '== %4d s  all of CI\n' $SECONDS
 exit $status
