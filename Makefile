@@ -110,7 +110,7 @@ list-parts:
 	@echo $(addprefix test-,$(PARTS))
 
 qualify: ## Run every test, conformance suite and soak-cluster, or ONLY some, and record the results; resumes. See docs/design/releasing.md
-	@scripts/qualify.sh 'ci $(addprefix test-,$(PARTS)) $(addprefix conformance-,$(SUITE)) $(SOAKS)' '$(ONLY)'
+	@scripts/qualify.sh 'ci $(addprefix test-,$(PARTS)) $(addprefix conformance-,$(SUITE)) $(SOAKS)' '$(patsubst test,ci,$(ONLY))'
 
 advisories: bootstrap ## Check the dependencies against the RustSec database; needs the internet
 	@scripts/check-deps.sh advisories
