@@ -13,7 +13,7 @@ use crate::cache::Cache;
 use crate::kube_proxy::{self, Mode};
 use crate::plan::{API_PORT, HOST_CONTROL, JOIN_CIDR, Net, POD_CIDR, SERVICE_CIDR, SERVICE_DNS};
 use crate::progress::{Look, quiet_step, say, wait_for};
-use crate::run::{capture, command};
+use crate::run::{LAZY_GO_COLLECTOR, capture, command};
 use crate::state::{Lab, Node, read_json, write_json};
 use crate::{api, cache, images, kernel, life, programs, source_folder, workspace_folder};
 
@@ -130,7 +130,7 @@ pub fn values_file(lab: &Lab, options: &Options) -> Result<PathBuf> {
 pub fn helm_command(lab: &Lab) -> Result<Command> {
     let mut helm = Command::new(programs::helm(&Cache::open()?)?);
     helm.env("KUBECONFIG", lab.kubeconfig()).env("KUBECACHEDIR", lab.path("run/kubectl-cache"));
-    helm.env("HELM_NAMESPACE", namespace(lab));
+    helm.env("HELM_NAMESPACE", namespace(lab)).envs(LAZY_GO_COLLECTOR);
     Ok(helm)
 }
 

@@ -8,6 +8,7 @@
 
 mod access_switch;
 pub mod api;
+mod api_client;
 mod buildah;
 pub mod cache;
 pub mod capture;
@@ -17,6 +18,7 @@ pub mod cilium;
 pub mod collect;
 mod conda;
 pub mod conformance;
+mod container;
 pub mod control;
 pub mod cri_o;
 pub mod debian;

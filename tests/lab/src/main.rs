@@ -299,7 +299,9 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
         Action::Node(action) => act_on_node(name, action)?,
         Action::Exec { host, command } => exec(&Lab::existing(name)?, &host, &command)?,
         Action::Env => {
-            for (variable, value) in api::kubectl_command(&Lab::existing(name)?).get_envs() {
+            let kubectl = api::kubectl_command(&Lab::existing(name)?);
+            // In a shell, GOGC would affect every Go program.
+            for (variable, value) in kubectl.get_envs().filter(|(variable, _)| *variable != "GOGC") {
                 let value = value.unwrap_or_default().to_string_lossy().replace('\'', r"'\''");
                 println!("export {}='{value}'", variable.display());
             }

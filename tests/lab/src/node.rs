@@ -248,15 +248,17 @@ pub fn delete(lab: &Lab, node: &Node) -> Result<()> {
 pub fn command_in(lab: &Lab, node: &Node) -> Result<Command> {
     let init = init(lab, node).with_context(|| format!("node {} is off", node.name))?;
     if kernel::is_guest(lab, node) {
-        return Ok(command(
-            &lab.program().to_string_lossy(),
-            ["--name", &lab.plan.name, "exec", &node.name, "--"],
-        ));
+        return Ok(command_in_cgroup(lab, &node.name));
     }
     let mut enter = command("nsenter", ["--target", &init.pid.to_string()]);
     enter.args(["--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--"]);
     enter.env("PATH", crate::node_init::path_variable());
     Ok(enter)
+}
+
+/// Like [`command_in`], but the program also joins the node's cgroup.
+pub(crate) fn command_in_cgroup(lab: &Lab, node: &str) -> Command {
+    command(&lab.program().to_string_lossy(), ["--name", &lab.plan.name, "exec", node, "--"])
 }
 
 /// Runs a command inside a node and returns what it printed.

@@ -9,6 +9,9 @@ use anyhow::{Context, Result, bail};
 /// How much of a failed program's output goes into the error.
 const OUTPUT_TAIL: usize = 3000;
 
+/// The environment of kubectl and Helm, which would otherwise spend a third of their short lives collecting garbage.
+pub(crate) const LAZY_GO_COLLECTOR: [(&str, &str); 1] = [("GOGC", "800")];
+
 /// A command with its arguments: `command("ip", ["link", "show"])`.
 pub fn command<S: AsRef<OsStr>>(program: &str, args: impl IntoIterator<Item = S>) -> Command {
     let mut command = Command::new(program);

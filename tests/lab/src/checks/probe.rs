@@ -11,7 +11,7 @@ use crate::plan::{HOST_NODES, Net, socket};
 use crate::run::{capture, command};
 use crate::state::{Lab, Node};
 use crate::vlan::{self, Vlan};
-use crate::{api, node, outside};
+use crate::{api, container, node, outside};
 
 /// Where a probe runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ impl Source {
             capture(inside.arg(script))
         };
         match self {
-            Self::Pod(namespace, pod) => api::exec(lab, namespace, pod, &["sh", "-c", script]),
+            Self::Pod(namespace, pod) => container::exec(lab, namespace, pod, &["sh", "-c", script]),
             Self::Node(name) => node::exec(lab, &lab.node(name)?, ["sh", "-c", script]),
             Self::Outside => netns("out"),
             Self::Control => netns("cp"),
@@ -213,7 +213,7 @@ pub fn in_workload(lab: &Lab, app: &str, on: Option<&str>, args: &[&str]) -> Res
     let pods = pods(lab, &namespace, app)?;
     let pod = pods.iter().find(|pod| on.is_none_or(|node| pod.node == node));
     let pod = pod.with_context(|| format!("no pod of {app} on {}", on.unwrap_or("any node")))?;
-    api::exec(lab, &namespace, &pod.name, args)
+    container::exec(lab, &namespace, &pod.name, args)
 }
 
 /// Names of rows of the northbound database: `find TABLE CONDITION`.
