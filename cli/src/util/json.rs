@@ -15,9 +15,11 @@ pub(crate) fn items(array: &Value) -> impl Iterator<Item = &Value> {
 
 /// Decodes a type whose fields all have defaults. A field that does not fit its type reads as its default.
 pub(crate) fn decode<T: DeserializeOwned + Default>(value: &Value) -> T {
-    T::deserialize(value).unwrap_or_else(|_| {
-        let valid = valid_part(value, &|part| T::deserialize(part).is_ok());
-        valid.and_then(|valid| T::deserialize(valid).ok()).unwrap_or_default()
+    // `kube` decodes text too. Decoding the value itself would compile a second decoder for every type.
+    let parse = |value: &Value| serde_json::from_str::<T>(&value.to_string()).ok();
+    parse(value).unwrap_or_else(|| {
+        let valid = valid_part(value, &|part| parse(part).is_some());
+        valid.as_ref().and_then(parse).unwrap_or_default()
     })
 }
 

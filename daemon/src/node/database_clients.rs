@@ -6,6 +6,7 @@ use crds::{keys, net};
 use futures::StreamExt;
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::Pod;
+use kube::core::{ApiResource, DynamicObject};
 use kube::runtime::WatchStreamExt;
 use kube::runtime::watcher::{Config, Event, watcher};
 use kube::{Api, Client, ResourceExt};
@@ -24,7 +25,10 @@ pub(crate) async fn follow(
     let namespaces = BTreeSet::from_iter(crds::spelling::entries(&namespaces).map(str::to_owned));
     let mut events = futures::stream::SelectAll::new();
     for (index, namespace) in namespaces.iter().enumerate() {
-        let pods = watcher(Api::<Pod>::namespaced(client.clone(), namespace), Config::default());
+        // A decoder for all the fields of a Pod would be a tenth of the daemon's code.
+        let api =
+            Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &ApiResource::erase::<Pod>(&()));
+        let pods = watcher(api, Config::default());
         events.push(pods.default_backoff().map(move |event| (index, event)).boxed());
     }
     let mut listed = BTreeMap::<usize, Pods>::new();
@@ -52,9 +56,9 @@ pub(crate) async fn follow(
 }
 
 /// The address of a finished pod, or of one in a custom VPC, may be another pod's in the default VPC.
-fn addresses(pod: &Pod, router: &str) -> Vec<IpNet> {
+fn addresses(pod: &DynamicObject, router: &str) -> Vec<IpNet> {
     let annotation = |key: &str| pod.annotations().get(key).map_or("", String::as_str);
-    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
+    let phase = pod.data["status"]["phase"].as_str();
     if matches!(phase, Some("Succeeded" | "Failed"))
         || annotation(keys::ALLOCATED) != "true"
         || !["", router].contains(&annotation(keys::LOGICAL_ROUTER))

@@ -11,13 +11,14 @@ use tokio::task::JoinSet;
 
 use crate::cluster::wait::{self, Progress};
 use crate::cluster::{Connection, unless_gone};
+use crate::util::json::field;
 use crate::util::output::say;
 
 /// Objects per page; their patches run concurrently.
 const PAGE: u32 = 50;
 
 /// The objects of an installation, split into CRDs and the rest. Their names depend on no value.
-fn manifests(namespace: &str) -> Result<(Vec<CustomResourceDefinition>, Vec<DynamicObject>)> {
+fn manifests(namespace: &str) -> Result<(Vec<DynamicObject>, Vec<DynamicObject>)> {
     let (mut definitions, mut others) = (Vec::new(), Vec::new());
     let values = json!({"ovn": {"members": ["192.0.2.1"]}, "monitoring": {"enabled": true},
         "speaker": {"enabled": true, "args": [""]}, "tls": {"nodeCertificates": true}, "ipsec": {"enabled": true},
@@ -35,11 +36,11 @@ fn manifests(namespace: &str) -> Result<(Vec<CustomResourceDefinition>, Vec<Dyna
 pub(super) async fn remove_finalizers(connection: &Connection<'_>) -> Result<()> {
     let mut count = 0;
     for definition in manifests("default")?.0 {
-        let names = definition.spec.names;
-        let kind = GroupVersionKind::gvk(crds::GROUP, "v1", &names.kind);
-        let resource = ApiResource::from_gvk_with_plural(&kind, &names.plural);
+        let kind = GroupVersionKind::gvk(crds::GROUP, "v1", field(&definition.data, "/spec/names/kind"));
+        let plural = field(&definition.data, "/spec/names/plural");
+        let resource = ApiResource::from_gvk_with_plural(&kind, plural);
         let released = release_all(connection, &resource).await;
-        count += released.with_context(|| format!("failed to remove the finalizers of {}", names.plural))?;
+        count += released.with_context(|| format!("failed to remove the finalizers of {plural}"))?;
     }
     say(format!("removed finalizers from {count} objects"));
     Ok(())
@@ -100,7 +101,7 @@ pub(super) async fn purge(connection: &Connection<'_>, timeout: u32) -> Result<(
     let params = DeleteParams::default();
     let secret = connection.api::<Secret>().delete("kube-ovn-tls", &params).await;
     unless_gone(secret).context("failed to delete Secret kube-ovn-tls")?;
-    let api = connection.all::<CustomResourceDefinition>();
+    let api = connection.dynamic(&ApiResource::erase::<CustomResourceDefinition>(&()), None);
     let names: Vec<_> = manifests(connection.namespace)?.0.iter().map(ResourceExt::name_any).collect();
     for name in &names {
         unless_gone(api.delete(name, &params).await)
