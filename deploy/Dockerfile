@@ -54,7 +54,7 @@ WORKDIR /src
 COPY . .
 # Cargo compares modification times, so `touch` keeps it from reusing what another checkout left in the cache.
 RUN --mount=type=cache,id=weir-cargo,target=/cache,sharing=locked set -eu; \
-    export CARGO_HOME=/cache/home CARGO_TARGET_DIR="/cache/$(uname -m)" CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false; \
+    export CARGO_HOME=/cache/home CARGO_TARGET_DIR="/cache/$(uname -m)" CARGO_INCREMENTAL=0; \
     find . -type f -exec touch {} +; \
     RUSTC_WORKSPACE_WRAPPER=/src/scripts/rustc-static.sh cargo build --locked --profile "$CARGO_PROFILE" --bins \
         -p controller -p daemon -p cli -p central -p monitor -p gateway -p speaker -p cni; \

@@ -42,6 +42,14 @@ impl Buildah {
         Ok(Self { global, policy, _lock: lock })
     }
 
+    /// The labs' store, with the Debian base image.
+    pub(crate) fn with_debian(cache: &Cache) -> Result<Self> {
+        let base = crate::debian::base_tarball(cache)?;
+        let buildah = Self::open(cache, "buildah")?;
+        buildah.ensure_base(&base)?;
+        Ok(buildah)
+    }
+
     pub(crate) fn policy_flag(&self) -> String {
         format!("--signature-policy={}", self.policy.display())
     }
@@ -104,7 +112,10 @@ impl Buildah {
         fs::create_dir(&bin)?;
         for program in programs {
             let target = bin.join(program.file_name().unwrap_or_default());
-            fs::copy(program, target).with_context(|| format!("{} is not built", program.display()))?;
+            // Symbols are a third of an unoptimized program, and an image is hashed and copied several times.
+            let mut strip = command("strip", ["-o"]);
+            check(strip.arg(target).arg(program))
+                .with_context(|| format!("failed to copy {}", program.display()))?;
         }
 
         let mut build = self.command(["bud", "--build-arg=PROGRAMS=prebuilt"]);

@@ -64,11 +64,8 @@ pub fn ovs_root(cache: &Cache) -> Result<PathBuf> {
 /// The same with the stable suite's OVN. It is a stage of Weir's image, so the packages are installed once for both.
 pub(crate) fn stable_root(cache: &Cache) -> Result<PathBuf> {
     cache.get("ovs-root", &format!("{SUITE}-image-{RECIPE}"), |draft| {
-        let base = base_tarball(cache)?;
         step("install the image's Debian packages (a minute, once per machine)", || {
-            let buildah = Buildah::open(cache, "buildah")?;
-            buildah.ensure_base(&base)?;
-
+            let buildah = Buildah::with_debian(cache)?;
             let image = "localhost/weir-packages:lab";
             buildah.build_dockerfile(&["--layers", "--target=debian-packages", "--tag", image], None, &[])?;
             buildah.unpack(image, draft)

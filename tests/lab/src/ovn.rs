@@ -85,11 +85,8 @@ impl Ovn {
     /// A folder with its finished packages. What must be compiled for them is compiled once.
     pub(crate) fn packages(&self, cache: &Cache) -> Result<PathBuf> {
         cache.get("ovn-packages", &self.key, |draft| {
-            let base = debian::base_tarball(cache)?;
             step("make OVN's packages (some minutes, once per machine)", || {
-                let buildah = Buildah::open(cache, "buildah")?;
-                buildah.ensure_base(&base)?;
-
+                let buildah = Buildah::with_debian(cache)?;
                 let options = [
                     "--target=ovn-packages",
                     &format!("--output=type=local,dest={}", draft.display()),
