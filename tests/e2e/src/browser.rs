@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use lab::run::{check, command};
-use lab::{packages, workspace_folder};
+use lab::{api, packages, workspace_folder};
 
 use crate::cluster::Cluster;
 
@@ -14,6 +14,8 @@ pub fn run(cluster: &Cluster, file: &str) -> Result<()> {
     std::fs::create_dir_all(&screenshots)?;
     let mut node = command("node", [format!("test/{file}")]);
     node.current_dir(workspace_folder().join("cli/ui")).env("SCREENSHOTS", &screenshots);
-    node.env("WEIR", cluster.lab.path("bin/kubectl-ko")).env("KUBECONFIG", cluster.lab.kubeconfig());
+    node.env("WEIR", cluster.lab.path("bin/kubectl-ko"));
+    let kubectl = api::kubectl_command(&cluster.lab);
+    node.envs(kubectl.get_envs().filter_map(|(name, value)| Some((name, value?))));
     check(node.env("KUBECTL", cluster.lab.kube_program("kubectl")))
 }

@@ -11,27 +11,39 @@ use e2e::{apply, cluster_test};
 use lab::checks::example::{self, ready_pod};
 use lab::checks::probe::PodView;
 
-type Check = fn(&Cluster) -> Result<()>;
-
-const EXAMPLES: [(&str, Check); 6] = [
-    ("subnets.yaml", subnets),
-    ("addresses.yaml", addresses),
-    ("racks.yaml", racks),
-    ("vpcs.yaml", vpcs),
-    ("gateways.yaml", gateways),
-    ("qos.yaml", qos),
-];
+fn with_example(cluster: &Cluster, file: &str, check: fn(&Cluster) -> Result<()>) -> Result<()> {
+    let checked = example::apply(&cluster.lab, file).and_then(|()| check(cluster));
+    checked.and(example::delete(&cluster.lab, file))
+}
 
 #[apply(cluster_test)]
-fn examples_work_as_documented(cluster: &Cluster) -> Result<()> {
-    let mut failures = Vec::new();
-    for (file, check) in EXAMPLES {
-        let checked = example::apply(&cluster.lab, file).and_then(|()| check(cluster));
-        let deleted = example::delete(&cluster.lab, file);
-        failures.extend(checked.and(deleted).err().map(|error| format!("examples/{file}: {error:#}")));
-    }
-    ensure!(failures.is_empty(), "{}", failures.join("\n"));
-    Ok(())
+fn subnets_work_as_documented(cluster: &Cluster) -> Result<()> {
+    with_example(cluster, "subnets.yaml", subnets)
+}
+
+#[apply(cluster_test)]
+fn addresses_work_as_documented(cluster: &Cluster) -> Result<()> {
+    with_example(cluster, "addresses.yaml", addresses)
+}
+
+#[apply(cluster_test)]
+fn racks_work_as_documented(cluster: &Cluster) -> Result<()> {
+    with_example(cluster, "racks.yaml", racks)
+}
+
+#[apply(cluster_test)]
+fn vpcs_work_as_documented(cluster: &Cluster) -> Result<()> {
+    with_example(cluster, "vpcs.yaml", vpcs)
+}
+
+#[apply(cluster_test)]
+fn gateways_work_as_documented(cluster: &Cluster) -> Result<()> {
+    with_example(cluster, "gateways.yaml", gateways)
+}
+
+#[apply(cluster_test)]
+fn qos_works_as_documented(cluster: &Cluster) -> Result<()> {
+    with_example(cluster, "qos.yaml", qos)
 }
 
 fn subnets(cluster: &Cluster) -> Result<()> {

@@ -61,7 +61,7 @@ fn serves(
 fn a_vm_keeps_its_addresses_until_it_is_deleted(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
     let namespace = Namespace::create(cluster, "machines")?;
-    let restarts = cluster.restarts()?;
+    let restarts = restarts_of_the_chart(cluster)?;
     namespace.apply(&[shell_pod(&namespace, "asker", &nodes[0].name, &json!({}))])?;
     namespace.wait_ready(1, PATIENCE)?;
     let _kubevirt = KubeVirt::install(cluster)?;
@@ -109,7 +109,12 @@ fn a_vm_keeps_its_addresses_until_it_is_deleted(cluster: &Cluster) -> Result<()>
     let annotations = json!({"ovn.kubernetes.io/ip_address": first.0});
     namespace.apply(&[shell_pod(&namespace, "heir", &nodes[1].name, &annotations)])?;
     serves(cluster, &namespace, "heir", &addresses)?;
-    ensure!(cluster.restarts()? == restarts, "a Weir pod restarted");
+    ensure!(restarts_of_the_chart(cluster)? == restarts, "a Weir pod restarted");
     say(format!("the VM kept {} across three pods and then released it", first.0));
     namespace.delete_pods(true)
+}
+
+/// Leaves out tenants' DNS pods, which other tests create and delete meanwhile.
+fn restarts_of_the_chart(cluster: &Cluster) -> Result<Vec<(String, u64)>> {
+    Ok(cluster.restarts()?.into_iter().filter(|(pod, _)| !pod.starts_with("weir-dns-")).collect())
 }

@@ -14,7 +14,7 @@ use e2e::{apply, cluster_test, databases, loss};
 use lab::checks::example::ready_pod;
 use lab::checks::probe::{self, PodView, Source, url};
 use lab::plan::Net;
-use lab::progress::say;
+use lab::progress::{at_once, say};
 use lab::vlan::Vlan;
 use lab::{api, netns, secondary};
 use serde_json::{Value, json};
@@ -44,7 +44,7 @@ fn two_tenants_with_one_cidr(cluster: &Cluster) -> Result<()> {
     let example = Example { cluster, folder };
     let checked = example.apply().and_then(|()| {
         example.every_node_answers_arp()?;
-        [true, false].into_iter().try_for_each(|v4| example.traffic(v4))?;
+        at_once(vec![Box::new(|| example.traffic(true)), Box::new(|| example.traffic(false))])?;
         example.helpers_keep_tenants_apart()?;
         example.tools()?;
         example.health_checks()?;

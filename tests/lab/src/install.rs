@@ -214,6 +214,8 @@ fn upgrade_release(lab: &Lab, options: &Options) -> Result<()> {
     helm.args(["upgrade", "--install", RELEASE]).arg(workspace_folder().join("deploy/chart"));
     // Tests patch the workloads, and may have applied them without Helm.
     helm.args(["--create-namespace", "--force-conflicts", "--take-ownership", "--timeout=10m"]);
+    // Helm reads every stored revision several times.
+    helm.arg("--history-max=2");
     helm.arg("--values").arg(values_file(lab, options)?);
     capture(helm.args(options.set.iter().map(|value| format!("--set={value}")))).map(drop)
 }

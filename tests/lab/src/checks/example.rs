@@ -61,12 +61,17 @@ pub fn apply(lab: &Lab, file: &str) -> Result<()> {
 
 /// Deletes an example's objects in reverse order and waits for each. Tries all, even after an error.
 pub fn delete(lab: &Lab, file: &str) -> Result<()> {
+    let text = read(file, lab.plan.family)?;
+    let objects = Vec::from_iter(text.rsplit("\n---\n"));
+    let is_namespace = |object: &str| object.lines().any(|line| line == "kind: Namespace");
+
     let mut result = Ok(());
-    for object in read(file, lab.plan.family)?.rsplit("\n---\n") {
+    // A namespace takes at least five seconds to go, so neighboring ones go together.
+    for group in objects.chunk_by(|first, second| is_namespace(first) && is_namespace(second)) {
         let mut kubectl = api::kubectl_command(lab);
         let timeout = format!("--timeout={}s", scaled(Duration::from_secs(90)).as_secs());
         kubectl.args(["delete", "--ignore-not-found", &timeout, "-f", "-"]);
-        result = result.and(capture_with_input(&mut kubectl, object.as_bytes()).map(drop));
+        result = result.and(capture_with_input(&mut kubectl, group.join("\n---\n").as_bytes()).map(drop));
     }
     result
 }
