@@ -11,6 +11,8 @@ E2E_LAB ?= e2e
 NEXTEST := scripts/nextest.sh run --workspace
 # Unlike --tests, this includes the targets that plain `cargo test` leaves out.
 ALL_TESTS := --lib --bins --test '*'
+# In the profile of the tests, so that nothing is compiled twice.
+TEST_PROGRAMS := --workspace --bins --profile test
 # What `make e2e` runs: modules, MODULE::PREFIX, or @PART of tests/e2e/plan.txt.
 E2E_FILES ?= @test @ci
 # The parts of `make test-extended`. Each is a target test-PART.
@@ -61,10 +63,13 @@ bootstrap:
 	@scripts/bootstrap.sh
 	@scripts/dependency-cache.sh restore
 
+# It shares its dependencies with what is built next.
+LAB_PROGRAM_PROFILE := test
+lab lab-down: LAB_PROGRAM_PROFILE := dev
 $(LAB): bootstrap
 	@scripts/bootstrap.sh lab
 	@echo "== building the lab program"
-	@$(CARGO) build -q --workspace --bin lab
+	@$(CARGO) build -q --workspace --bin lab --profile $(LAB_PROGRAM_PROFILE)
 
 # buildah 1.28 skips a stage that only an argument's default selects, so PROGRAMS is passed.
 image: ## Build the image with buildah or docker (IMAGE, PLATFORM, OVN); see docs/start/install.md
@@ -118,11 +123,11 @@ advisories: bootstrap ## Check the dependencies against the RustSec database; ne
 # Without MAKEFLAGS, Cargo uses every CPU instead of the two jobs of `prepare`.
 build: bootstrap ## Build all programs and tests; target/cargo-timings has the time of each
 	@MAKEFLAGS= $(CARGO) test --workspace --no-run $(ALL_TESTS) --timings
-	@MAKEFLAGS= $(CARGO) build --workspace --bins --timings
+	@MAKEFLAGS= $(CARGO) build $(TEST_PROGRAMS) --timings
 	@scripts/dependency-cache.sh save
 
 check-unit: bootstrap
-	@$(CARGO) build -q --workspace --bins
+	@$(CARGO) build -q $(TEST_PROGRAMS)
 	@$(NEXTEST) --profile check --lib --bins --test names --test additions --test pages
 
 doctests: $(LAB)
@@ -159,7 +164,7 @@ lint: bootstrap ui-tools site ## Format, clippy, dependency policy, generated fi
 
 unit: $(LAB) basic-tools ## Unit, property, golden and integration tests with real OVS and OVN (TEST_FLAGS, for nextest)
 	@echo "== unit and integration tests"
-	@$(CARGO) build -q --workspace --bins
+	@$(CARGO) build -q $(TEST_PROGRAMS)
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_CNI_TOOLS="$$($(LAB) cni-tools)" WEIR_HELM="$$($(LAB) helm-path)" \
 	  $(NEXTEST) $(ALL_TESTS) $(if $(findstring --run-ignored,$(TEST_FLAGS)),--ignore-default-filter,--run-ignored all) $(TEST_FLAGS)
 
@@ -208,7 +213,7 @@ test-kernel: $(LAB)
 	  $(LAB) guest -- env -C daemon "$$program" --include-ignored --skip soak_ --skip measure_ $(addsuffix ::,$(KERNEL_FILES))
 
 test-sriov: $(LAB) tools
-	@$(CARGO) build -q --workspace --bins
+	@$(CARGO) build -q $(TEST_PROGRAMS)
 	@program=$$($(DAEMON_TESTS)) && \
 	  WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_CNI_TOOLS="$$($(LAB) cni-tools)" WEIR_DATAPATH=system \
 	  $(LAB) guest --sriov -- env -C daemon "$$program" --ignored virtual_functions::
@@ -330,7 +335,7 @@ shim-arm64: bootstrap ## Cross-build it for aarch64 and run it under QEMU
 
 generate: ui-tools ## Regenerate the CRDs, the manual's reference pages and cli/ui/dist
 	@npm --prefix cli/ui run --silent build
-	@$(CARGO) build -q --workspace --bins
+	@$(CARGO) build -q $(TEST_PROGRAMS)
 	@target/debug/crds-gen
 	@target/debug/manual-gen
 

@@ -12,6 +12,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 lab=$1 name=$2 suite=${3:-dual}
+export WEIR_LAB_PROFILE=${WEIR_LAB_PROFILE:-test}
 
 finish() {
   status=$?

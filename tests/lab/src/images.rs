@@ -146,11 +146,15 @@ pub fn profile() -> String {
     std::env::var("WEIR_LAB_PROFILE").ok().filter(|name| !name.is_empty()).unwrap_or_else(|| "dev".into())
 }
 
+fn is_debug(profile: &str) -> bool {
+    ["dev", "test"].contains(&profile)
+}
+
 /// The folder of Weir's programs.
 pub fn program_folder() -> PathBuf {
     let set = std::env::var_os("CARGO_TARGET_DIR").map(PathBuf::from);
     let profile = profile();
-    let folder = if profile == "dev" { "debug" } else { &profile };
+    let folder = if is_debug(&profile) { "debug" } else { &profile };
     set.unwrap_or_else(|| workspace_folder().join("target")).join(folder)
 }
 
@@ -176,7 +180,7 @@ pub fn build_programs(programs: &[&str]) -> Result<()> {
         // A static CNI executable compiles its dependencies again. A lab's nodes have the machine's libc, so only
         // benchmarks need that.
         let (static_ones, others): (Vec<&str>, Vec<&str>) =
-            programs.iter().partition(|name| profile != "dev" && SHIM.last() == Some(name));
+            programs.iter().partition(|name| !is_debug(&profile) && SHIM.last() == Some(name));
         if !others.is_empty() {
             check(
                 build.args(others.iter().flat_map(|name| ["--bin", name])).current_dir(workspace_folder()),
@@ -232,11 +236,9 @@ pub fn archive_with(cache: &Cache, programs: &Programs, ovn: Option<&Ovn>, image
     }
 
     let archive = cache.get("image-weir", &format!("{}.tar", key.finish()), |draft| {
-        let base = debian::base_tarball(cache)?;
         let packages = ovn.map(|ovn| ovn.packages(cache)).transpose()?;
         step("build Weir's image", || {
-            let buildah = Buildah::open(cache, "buildah")?;
-            buildah.ensure_base(&base)?;
+            let buildah = Buildah::with_debian(cache)?;
             buildah.build_dockerfile(&["--layers", "--tag", image], packages.as_deref(), &files)?;
             buildah.save(image, draft)?;
             let _ = buildah.prune();
