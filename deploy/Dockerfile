@@ -58,7 +58,7 @@ RUN --mount=type=cache,id=weir-cargo,target=/cache,sharing=locked set -eu; \
     find . -type f -exec touch {} +; \
     RUSTC_WORKSPACE_WRAPPER=/src/scripts/rustc-static.sh cargo build --locked --profile "$CARGO_PROFILE" --bins \
         -p controller -p daemon -p cli -p central -p monitor -p gateway -p speaker -p cni; \
-    if [ "$CARGO_PROFILE" = dev ]; then cd "$CARGO_TARGET_DIR/debug"; else cd "$CARGO_TARGET_DIR/$CARGO_PROFILE"; fi; \
+    case $CARGO_PROFILE in dev | test) cd "$CARGO_TARGET_DIR/debug" ;; *) cd "$CARGO_TARGET_DIR/$CARGO_PROFILE" ;; esac; \
     mkdir /out; \
     cp kube-ovn-controller kube-ovn-daemon kube-ovn-speaker kube-ovn weir weir-central weir-monitor weir-gateway /out
 COPY --from=go /out/ /out/

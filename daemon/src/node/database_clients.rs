@@ -25,7 +25,7 @@ pub(crate) async fn follow(
     let namespaces = BTreeSet::from_iter(crds::spelling::entries(&namespaces).map(str::to_owned));
     let mut events = futures::stream::SelectAll::new();
     for (index, namespace) in namespaces.iter().enumerate() {
-        // A decoder for all the fields of a Pod would be a tenth of the daemon's code.
+        // A typed watch would compile a decoder for all the fields of a Pod.
         let api =
             Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &ApiResource::erase::<Pod>(&()));
         let pods = watcher(api, Config::default());

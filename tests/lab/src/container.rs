@@ -1,4 +1,4 @@
-//! Runs commands in pods with the node's runc, which takes a fifth of the CPU time of `kubectl exec`.
+//! Runs commands in pods with the node's runc, which takes less CPU time than `kubectl exec`.
 //!
 //! A command has its container's user, capabilities, environment and limits either way.
 
@@ -15,8 +15,12 @@ const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 
 /// Like [`api::exec`], which it uses for guests and other runtimes.
 pub(crate) fn exec(lab: &Lab, namespace: &str, name: &str, args: &[&str]) -> Result<String> {
+    if kernel::is_used(lab) {
+        return api::exec(lab, namespace, name, args);
+    }
+
     let pod = api::get(lab, &format!("/api/v1/namespaces/{namespace}/pods/{name}"))?;
-    let Some(id) = running_container(&pod).filter(|_| !kernel::is_used(lab)) else {
+    let Some(id) = running_container(&pod) else {
         return api::exec(lab, namespace, name, args);
     };
 

@@ -19,17 +19,15 @@ const PAGE: u32 = 50;
 
 /// The objects of an installation, split into CRDs and the rest. Their names depend on no value.
 fn manifests(namespace: &str) -> Result<(Vec<DynamicObject>, Vec<DynamicObject>)> {
-    let (mut definitions, mut others) = (Vec::new(), Vec::new());
     let values = json!({"ovn": {"members": ["192.0.2.1"]}, "monitoring": {"enabled": true},
         "speaker": {"enabled": true, "args": [""]}, "tls": {"nodeCertificates": true}, "ipsec": {"enabled": true},
         "webhook": {"enabled": true}, "flows": {"enabled": true}, "interconnection": {"server": {"enabled": true}}});
-    for object in crate::manifests::objects(&values, namespace)? {
-        match object["kind"] == "CustomResourceDefinition" {
-            true => definitions.push(serde_json::from_value(object)?),
-            false => others.push(serde_json::from_value(object)?),
-        }
-    }
-    Ok((definitions, others))
+    let rendered = crate::manifests::objects(&values, namespace)?;
+    let objects: Vec<DynamicObject> = serde_json::from_value(rendered.into())?;
+
+    Ok(objects.into_iter().partition(|object| {
+        object.types.as_ref().is_some_and(|types| types.kind == "CustomResourceDefinition")
+    }))
 }
 
 /// Removes the controller's finalizers, which nothing would remove later.

@@ -287,9 +287,7 @@ impl Publish {
         while self.flights.len() < IN_FLIGHT && looks < SYNCS_PER_CALL {
             looks += 1;
             let Some((place, object)) = self.dirty.pop_first() else { break };
-            if cfg!(any(test, debug_assertions)) {
-                assert_eq!(self.places.get(&object), Some(&place));
-            }
+            debug_assert_eq!(self.places.get(&object), Some(&place));
             self.places.remove(&object);
             let now = now.get_or_insert_with(|| rfc3339(unix_s));
             if let Some(write) = self.sync_object(now_ms, now, &object, source) {
