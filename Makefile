@@ -61,7 +61,7 @@ help: ## List the tasks
 
 bootstrap:
 	@scripts/bootstrap.sh
-	@scripts/dependency-cache.sh restore
+	@scripts/build-cache.sh restore
 
 # It shares its dependencies with what is built next.
 LAB_PROGRAM_PROFILE := test
@@ -124,7 +124,7 @@ advisories: bootstrap ## Check the dependencies against the RustSec database; ne
 build: bootstrap ## Build all programs and tests; target/cargo-timings has the time of each
 	@MAKEFLAGS= $(CARGO) test --workspace --no-run $(ALL_TESTS) --timings
 	@MAKEFLAGS= $(CARGO) build $(TEST_PROGRAMS) --timings
-	@scripts/dependency-cache.sh save
+	@scripts/build-cache.sh save
 
 check-unit: bootstrap
 	@$(CARGO) build -q $(TEST_PROGRAMS)

@@ -16,6 +16,6 @@ WEIR_E2E_LAB=$name scripts/e2e-tests.sh @ci || status=$?
 "$lab" --name "$name" down
 
 scripts/stages.sh --keep-going lint doctests || status=$?
-scripts/dependency-cache.sh save
+scripts/build-cache.sh save
 printf '== %4d s  all of CI\n' $SECONDS
 exit $status

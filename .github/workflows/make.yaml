@@ -42,7 +42,7 @@ jobs:
         with:
           path: |
             /usr/local/cargo/registry
-            /var/cache/weir/dependencies
+            /var/cache/weir/build
             /var/cache/weir/gobgp
             /var/cache/weir/multus
             /var/cache/weir/ovn

@@ -1,7 +1,7 @@
 //! Compares the compiled-in renderer with Helm. `make unit` sets `WEIR_HELM` to the Helm executable.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use rstest::rstest;
@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::{chart, objects, parse};
 
-fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/chart")
+fn folder() -> &'static Path {
+    Path::new("../deploy/chart")
 }
 
 /// Runs Helm on the chart. Returns its standard output, or its standard error if it fails.

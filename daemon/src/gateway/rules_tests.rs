@@ -68,7 +68,7 @@ pub(crate) fn example() -> Inputs {
 
 /// Compares with a file; `WEIR_UPDATE_GOLDEN=1` writes it.
 fn golden(name: &str, text: &str) {
-    let path = format!("{}/src/gateway/testdata/{name}", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("src/gateway/testdata/{name}");
     if std::env::var_os("WEIR_UPDATE_GOLDEN").is_some() {
         std::fs::write(&path, text).unwrap();
     }

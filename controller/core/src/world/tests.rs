@@ -377,7 +377,7 @@ fn the_world_gets_no_more_methods() {
         let lines = text.lines().take_while(|line| *line != "}");
         lines.filter(|line| line.starts_with("    fn ") || line.starts_with("    pub")).count()
     };
-    let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/world")).unwrap();
+    let files = std::fs::read_dir("src/world").unwrap();
     let texts = files.filter_map(|file| std::fs::read_to_string(file.unwrap().path()).ok());
     let methods: usize =
         texts.map(|text| text.split("\nimpl World {").skip(1).map(block).sum::<usize>()).sum();

@@ -39,13 +39,13 @@ fn one_definition_per_kind_in_the_same_order() {
 
 #[test]
 fn files_are_what_the_data_says() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/crds");
+    let folder = Path::new("../deploy/crds");
     let files = crate::yaml::all().unwrap();
     for (name, content) in &files {
         let found = std::fs::read_to_string(folder.join(name)).unwrap_or_default();
         assert!(found == *content, "{name} differs: run `cargo run -p crds --bin crds-gen`");
     }
-    assert_eq!(std::fs::read_dir(&folder).unwrap().count(), files.len(), "a file too many in deploy/crds");
+    assert_eq!(std::fs::read_dir(folder).unwrap().count(), files.len(), "a file too many in deploy/crds");
 }
 
 /// Leaf paths of a value; elements of lists and values of maps are all `*`.

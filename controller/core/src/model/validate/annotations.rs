@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn stored_clusters_get_no_warning() {
-        let states = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/stored")).unwrap();
+        let states = std::fs::read_dir("../tests/stored").unwrap();
         for state in states.map(|entry| entry.unwrap().path()).filter(|path| path.is_dir()) {
             let text = std::fs::read(state.join("objects.json")).unwrap();
             for object in serde_json::from_slice::<Vec<serde_json::Value>>(&text).unwrap() {
