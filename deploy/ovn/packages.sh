@@ -32,7 +32,9 @@ make_library() {
   # Automake generates headers only for its default target.
   # shellcheck disable=SC2016 # make expands it.
   echo 'generated: $(BUILT_SOURCES)' | make "$jobs" -f Makefile -f - generated
-  printf 'lib/%s.lo: CFLAGS += -O0 -U_FORTIFY_SOURCE\n' "${@:2}" | make "$jobs" -f Makefile -f - "$1"
+  for pattern in "${@:2}"; do
+    echo "${1%/*}/$pattern.lo: CFLAGS += -O0 -U_FORTIFY_SOURCE"
+  done | make "$jobs" -f Makefile -f - "$1"
 }
 
 replace_northd() {
@@ -45,7 +47,8 @@ replace_northd() {
   configure_source
   make_library lib/libopenvswitch.la conntrack{,-%} ct-dpif dpctl dpif{,-%} netdev{,-%} netlink-% odp-% ofp-% tc ipf \
     bfd cfm lacp stp rstp{,-%} lldp/% ovs-lldp mcast-snooping classifier db-ctl-base rconn vconn vswitch-idl
-  make "$jobs" ovsdb/libovsdb.la ovsdb/ovsdb-idlc
+  make_library ovsdb/libovsdb.la %
+  make ovsdb/ovsdb-idlc
 
   cd /ovn
   configure_source --with-ovs-source=/ovs --with-dbdir=/var/lib/ovn

@@ -171,6 +171,10 @@ pub fn build_programs(programs: &[&str]) -> Result<()> {
             format!("  still building Weir's programs ({:.0} s)", since.as_secs_f64())
         });
         let mut build = cargo(&["build", "--quiet", "--profile", &profile]);
+        // Incremental compilation slows the first build, and most labs have no other.
+        if profile == "dev" {
+            build.arg("--config=profile.dev.incremental=false");
+        }
         // The selection decides the features of dependencies. Tests and benchmarks select the workspace, and releases these crates.
         if profile != "dist" {
             build.arg("--workspace");
