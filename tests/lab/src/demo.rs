@@ -27,10 +27,11 @@ pub fn tools(cache: &Cache) -> Result<Programs> {
 
 /// The tools that `make test` needs: all but GoBGP and Multus, which take minutes to compile.
 pub fn basic_tools(cache: &Cache) -> Result<Programs> {
-    let programs = lab_tools(cache)?;
+    lab_tools(cache)?;
+    programs::cni_plugins(cache)?;
     programs::cni_tools(cache)?;
     debian::ovs_root(cache)?;
-    Ok(programs)
+    programs::ensure(cache)
 }
 
 /// The tools that every lab needs.

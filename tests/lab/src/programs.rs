@@ -27,6 +27,9 @@ pub(crate) const CONDA_KUBERNETES: &str = "1.34.3";
 const CONDA_HELM: &str = "kubernetes-helm=4.2.0";
 const CONDA_COREDNS: &str = "coredns=1.8.4";
 
+/// The folder of the package containernetworking-plugins, which Debian installs with buildah.
+const DEBIAN_CNI_PLUGINS: &str = "/usr/lib/cni";
+
 /// The programs of Kubernetes. The multi-call binary `kube` goes by these names, and by `etcd`.
 const KUBE_NAMES: &[&str] =
     &["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy", "kubectl"];
@@ -54,6 +57,16 @@ pub(crate) fn module(cache: &Cache, name: &str, flags: &str, outputs: &[(&str, &
     let version = capture(&mut command("go", ["env", "GOVERSION"]))
         .context("the lab builds Kubernetes itself: Go must be installed")?;
     build(cache, &crate::source_folder().join("go").join(name), name, version.trim(), flags, outputs)
+}
+
+/// Builds the standard CNI plugins of Weir's image.
+pub(crate) fn cni_plugins(cache: &Cache) -> Result<PathBuf> {
+    let outputs = [
+        ("portmap", "github.com/containernetworking/plugins/plugins/meta/portmap"),
+        ("loopback", "github.com/containernetworking/plugins/plugins/main/loopback"),
+        ("macvlan", "github.com/containernetworking/plugins/plugins/main/macvlan"),
+    ];
+    module(cache, "cniplugins", "-s -w", &outputs)
 }
 
 /// Builds what tests of CNI executables use: `cnitool`, and the standard plugins that the module names.
@@ -139,15 +152,12 @@ pub fn ensure(cache: &Cache) -> Result<Programs> {
         Some(folder) => folder,
         None => module("coredns", "-s -w", &[("coredns", ".")])?,
     };
-    let plugins = "github.com/containernetworking/plugins/plugins";
-    let portmap = format!("{plugins}/meta/portmap");
-    let loopback = format!("{plugins}/main/loopback");
-    let macvlan = format!("{plugins}/main/macvlan");
-    let cni = module(
-        "cniplugins",
-        "-s -w",
-        &[("portmap", &portmap), ("loopback", &loopback), ("macvlan", &macvlan)],
-    )?;
+
+    // Debian's plugins are enough for a first lab. Tests build those of Weir's image, and later labs use them too.
+    let debian_plugins = Path::new(DEBIAN_CNI_PLUGINS);
+    let use_debian = debian_plugins.join("portmap").exists() && !cache.root().join("cniplugins").exists();
+    let cni = if use_debian { debian_plugins.to_owned() } else { cni_plugins(cache)? };
+
     Ok(Programs { kube, coredns, cni })
 }
 
