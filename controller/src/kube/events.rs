@@ -12,7 +12,7 @@ use runtime::kube::TokenBucket;
 use serde_json::{Value, json};
 use tracing::debug;
 
-use crate::kube::client::Api;
+use crate::kube::client::{Api, ApiError};
 use crate::kube::leader_election::LeaderGuard;
 use crate::telemetry::metrics::Metrics;
 use controller_core::model::facts::EventFact;
@@ -53,15 +53,10 @@ impl Recorder {
                 }
                 let now = jiff::Timestamp::now();
                 let action = aggregator.decide(guard.now_ms(), now, &fact, &instance);
-                let (outcome, result) = match action {
-                    Action::Create { path, body } => ("sent", api.create(&path, &body, TIMEOUT).await),
-                    Action::Bump { path, patch } => ("sent", api.merge_patch(&path, &patch, TIMEOUT).await),
-                    Action::Aggregated => ("aggregated", Ok(Vec::new())),
-                    Action::Limited => ("limited", Ok(Vec::new())),
-                };
-                match result {
-                    Ok(_) => counted.event(outcome),
-                    Err(error) => {
+                match guard.while_leading(perform(&api, action)).await {
+                    Some(Ok(outcome)) => counted.event(outcome),
+                    None => aggregator.forget(&fact),
+                    Some(Err(error)) => {
                         debug!(%error, reason = &*fact.reason, "failed to record an event");
                         counted.event("failed");
                         aggregator.forget(&fact);
@@ -79,6 +74,16 @@ impl Recorder {
         if self.queue.send(fact.object.namespace.to_string(), fact).is_some() {
             self.metrics.event("overflow");
         }
+    }
+}
+
+/// Returns the outcome's name in the metrics.
+async fn perform(api: &Api, action: Action) -> Result<&'static str, ApiError> {
+    match action {
+        Action::Create { path, body } => api.create(&path, &body, TIMEOUT).await.map(|_| "sent"),
+        Action::Bump { path, patch } => api.merge_patch(&path, &patch, TIMEOUT).await.map(|_| "sent"),
+        Action::Aggregated => Ok("aggregated"),
+        Action::Limited => Ok("limited"),
     }
 }
 

@@ -46,7 +46,7 @@ impl Registration {
             if !leader.valid() {
                 due = Instant::now();
             } else if due <= Instant::now() {
-                let result = self.register().await;
+                let Some(result) = leader.while_leading(self.register()).await else { continue };
                 due = Instant::now() + if result.is_ok() { CHECK } else { TIMEOUT };
                 if let Err(error) = result {
                     warn!(%error, "failed to register the webhook, so objects are not checked on admission");

@@ -101,6 +101,21 @@ impl LeaderGuard {
         self.revoke();
     }
 
+    /// Runs `work` if writing is allowed, and drops it when the term ends. Otherwise a request that is still
+    /// connecting would be sent after that.
+    pub(crate) async fn while_leading<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let mut resigned = self.resigned.subscribe();
+        if !self.valid() {
+            return None;
+        }
+
+        tokio::select! {
+            biased;
+            _ = resigned.changed() => None,
+            result = work => Some(result),
+        }
+    }
+
     /// Revokes the permission.
     pub fn revoke(&self) {
         self.until_ms.store(0, Ordering::Release);
@@ -340,5 +355,26 @@ impl LeaseObject {
             }
         };
         Self::decode(&answer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn work_runs_only_within_a_term() {
+        let guard = LeaderGuard::default();
+        assert_eq!(guard.while_leading(async { "sent" }).await, None);
+
+        guard.grant_until(u64::MAX);
+        assert_eq!(guard.while_leading(async { "sent" }).await, Some("sent"));
+
+        let deposed_while_connecting = async {
+            guard.resign();
+            tokio::task::yield_now().await;
+            "sent"
+        };
+        assert_eq!(guard.while_leading(deposed_while_connecting).await, None);
     }
 }
