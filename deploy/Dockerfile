@@ -88,7 +88,8 @@ RUN set -eu; \
     rm -rf /var/lib/apt/lists/* /var/cache/apt/archives/*.deb /etc/openvswitch/* /var/lib/openvswitch/* /var/lib/ovn/*; \
     mkdir -p /kube-ovn /etc/ovn /run/ovn /run/openvswitch /run/kube-ovn
 
-FROM debian-packages
+# Labs add their own programs to this stage.
+FROM debian-packages AS without-programs
 
 # - The IPsec monitor lets strongSwan choose its address by routing, but OVN sends from each tunnel's local_ip.
 # - The AppArmor profiles of a host's own strongSwan attach by resolved path, also in a privileged container, and permit
@@ -127,6 +128,8 @@ RUN set -eu; \
 
 WORKDIR /kube-ovn
 ENV WEIR_NORTHD_ALLOCATOR=libjemalloc.so.2
+
+FROM without-programs
 
 # Last, so that new programs rebuild nothing else. scripts/release.sh takes the CLI from this layer.
 COPY --from=programs /out/ /kube-ovn/

@@ -23,7 +23,8 @@ apply_patches() { bash "$(dirname "$0")/apply-patches.sh" /ovn /ovs >/applied; }
 # Tells operators and tests which bugs this northd does not have.
 record_patches() { install -D --mode=644 /applied /package/usr/share/ovn/weir-patches; }
 
-configure_source() { autoreconf --force --install && ./configure "${configure[@]}" "$@"; }
+# libtool is a long script that runs for each object, and dash reads it faster than bash.
+configure_source() { autoreconf --force --install && CONFIG_SHELL=/bin/dash ./configure "${configure[@]}" "$@"; }
 
 # Makes a library without optimizing the objects that match a pattern of make. They have code that northd links but does
 # not run, and would take half of the time.

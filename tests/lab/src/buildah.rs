@@ -4,10 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::cache::{Cache, CacheLock};
-use crate::run::{capture, check, command};
+use crate::run::{LAZY_GO_COLLECTOR, capture, check, command};
 use crate::workspace_folder;
 
 /// The base image that `deploy/Dockerfile` names.
@@ -56,6 +56,7 @@ impl Buildah {
 
     pub(crate) fn command<'a>(&self, args: impl IntoIterator<Item = &'a str>) -> Command {
         let mut command = command("buildah", &self.global);
+        command.envs(LAZY_GO_COLLECTOR);
         for (position, word) in args.into_iter().enumerate() {
             command.arg(word);
             if position == 0 && ["from", "bud", "commit", "push"].contains(&word) {
@@ -97,26 +98,11 @@ impl Buildah {
         built
     }
 
-    /// Builds `deploy/Dockerfile` with prebuilt programs, and with the OVN in a folder or else the stable suite's.
-    pub(crate) fn build_dockerfile(
-        &self,
-        options: &[&str],
-        ovn: Option<&Path>,
-        programs: &[PathBuf],
-    ) -> Result<()> {
+    /// Builds a stage of `deploy/Dockerfile` that needs no programs, with the OVN in a folder or else the stable suite's.
+    pub(crate) fn build_dockerfile(&self, options: &[&str], ovn: Option<&Path>) -> Result<()> {
         let context = tempfile::tempdir()?;
         let mut copy = command("cp", ["-r", "--parents", "deploy/scripts", "deploy/ovn", "scripts/ovn.sh"]);
         check(copy.arg(context.path()).current_dir(workspace_folder()))?;
-
-        let bin = context.path().join("bin");
-        fs::create_dir(&bin)?;
-        for program in programs {
-            let target = bin.join(program.file_name().unwrap_or_default());
-            // Symbols are a third of an unoptimized program, and an image is hashed and copied several times.
-            let mut strip = command("strip", ["-o"]);
-            check(strip.arg(target).arg(program))
-                .with_context(|| format!("failed to copy {}", program.display()))?;
-        }
 
         let mut build = self.command(["bud", "--build-arg=PROGRAMS=prebuilt"]);
         build.args(BUILD_FLAGS).args(options);

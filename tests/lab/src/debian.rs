@@ -23,6 +23,9 @@ pub const SUITE: &str = "trixie";
 /// Increment this when the build steps change, to invalidate the cache.
 const RECIPE: &str = "1";
 
+/// As in Debian's own images, apt fetches no long descriptions of packages.
+const NO_TRANSLATIONS: &str = r#"--aptopt=Acquire::Languages "none""#;
+
 /// The minimal root file system as a tarball: content of `debian:trixie-slim`.
 pub fn base_tarball(cache: &Cache) -> Result<PathBuf> {
     cache.get("debian-base", &format!("{SUITE}-{RECIPE}.tar"), |draft| {
@@ -67,7 +70,7 @@ pub(crate) fn stable_root(cache: &Cache) -> Result<PathBuf> {
         step("install the image's Debian packages (a minute, once per machine)", || {
             let buildah = Buildah::with_debian(cache)?;
             let image = "localhost/weir-packages:lab";
-            buildah.build_dockerfile(&["--layers", "--target=debian-packages", "--tag", image], None, &[])?;
+            buildah.build_dockerfile(&["--layers", "--target=debian-packages", "--tag", image], None)?;
             buildah.unpack(image, draft)
         })
     })
@@ -133,6 +136,6 @@ fn bootstrap(packages: &[&str], target: &Path) -> Result<()> {
     for pattern in ["/usr/share/doc/*", "/usr/share/man/*", "/usr/share/locale/*", "/usr/share/info/*"] {
         mmdebstrap.arg(format!("--dpkgopt=path-exclude={pattern}"));
     }
-    mmdebstrap.arg(SUITE).arg(target);
+    mmdebstrap.arg(NO_TRANSLATIONS).arg(SUITE).arg(target);
     check(&mut mmdebstrap).context("mmdebstrap could not make a Debian root")
 }

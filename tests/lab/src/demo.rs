@@ -15,7 +15,7 @@ use crate::plan::Family;
 use crate::programs::Programs;
 use crate::progress::at_once;
 use crate::state::Lab;
-use crate::{debian, install, life, packages, programs, seed};
+use crate::{debian, install, life, packages, programs, seed, weir_layers};
 
 /// Installs or builds the external tools that labs and integration tests need.
 pub fn tools(cache: &Cache) -> Result<Programs> {
@@ -41,13 +41,11 @@ fn lab_tools(cache: &Cache) -> Result<Programs> {
     // Compiling is CPU-bound and installing packages is network-bound.
     at_once::<()>(vec![
         Box::new(|| {
-            built = Some(programs::ensure(cache)?);
+            let programs = built.insert(programs::ensure(cache)?);
+            images::base_archives(cache, programs)?;
             programs::helm(cache).map(drop)
         }),
-        Box::new(|| {
-            debian::stable_root(cache)?;
-            Ovn::selected()?.map(|ovn| ovn.packages(cache)).transpose().map(drop)
-        }),
+        Box::new(|| weir_layers::without_programs(cache, Ovn::selected()?.as_ref()).map(drop)),
     ])?;
     built.context("no programs")
 }

@@ -10,7 +10,6 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::buildah::Buildah;
 use crate::cache::{Cache, Key};
 use crate::oci::{Image, write_archive};
 use crate::ovn::Ovn;
@@ -18,7 +17,7 @@ use crate::programs::Programs;
 use crate::progress::{Heartbeat, at_once, quiet_step, step};
 use crate::run::{capture, check, command, find_program};
 use crate::state::{Lab, Node, read_json, write_json};
-use crate::{debian, node, seed, source_folder, workspace_folder};
+use crate::{docker_archive, node, seed, source_folder, weir_layers, workspace_folder};
 
 /// The image that test pods run: busybox with all its applets.
 pub const BUSYBOX: &str = "docker.io/library/busybox:lab";
@@ -26,6 +25,9 @@ pub const BUSYBOX: &str = "docker.io/library/busybox:lab";
 const PUBLIC_BUSYBOX: &str = "docker.io/library/busybox:1.37";
 /// Weir's image, as the manifests name it.
 pub const WEIR: &str = concat!("docker.io/weir/weir:v", env!("CARGO_PKG_VERSION"));
+
+/// The kind of Weir's image in the cache.
+const WEIR_ARCHIVES: &str = "image-weir";
 
 /// Name of the CoreDNS image.
 pub fn coredns_name() -> String {
@@ -222,35 +224,28 @@ pub fn weir_archive(cache: &Cache, programs: &Programs, binaries: Binaries) -> R
 /// The archive of Weir's image with the programs as they are, named `image`, and with this OVN or else the
 /// stable suite's.
 pub fn archive_with(cache: &Cache, programs: &Programs, ovn: Option<&Ovn>, image: &str) -> Result<PathBuf> {
-    let deploy = workspace_folder().join("deploy");
-    let mut files: Vec<PathBuf> = BINARIES.iter().map(|name| program_folder().join(name)).collect();
-    files.extend(["portmap", "loopback", "macvlan"].map(|name| programs.cni.join(name)));
+    let base = weir_layers::without_programs(cache, ovn)?;
+    let mut files = Vec::from(["portmap", "loopback", "macvlan"].map(|name| programs.cni.join(name)));
     if let Some(gobgp) = crate::programs::gobgp_if_used(cache)? {
         files.extend(["gobgp", "gobgpd"].map(|name| gobgp.join(name)));
     }
 
     let mut key = Key::default()
-        .text("debian", debian::SUITE)
+        .text("base", &base.to_string_lossy())
         .text("image", image)
-        .text("ovn", ovn.map_or("", Ovn::key))
-        .file("Dockerfile", &deploy.join("Dockerfile"))?
-        .folder("scripts", &deploy.join("scripts"))?;
+        .text("programs", &programs_key()?);
     for file in &files {
         key = key.file(&file.file_name().unwrap_or_default().to_string_lossy(), file)?;
     }
 
-    let archive = cache.get("image-weir", &format!("{}.tar", key.finish()), |draft| {
-        let packages = ovn.map(|ovn| ovn.packages(cache)).transpose()?;
-        step("build Weir's image", || {
-            let buildah = Buildah::with_debian(cache)?;
-            buildah.build_dockerfile(&["--layers", "--tag", image], packages.as_deref(), &files)?;
-            buildah.save(image, draft)?;
-            let _ = buildah.prune();
-            Ok(())
+    files.extend(BINARIES.iter().map(|name| program_folder().join(name)));
+    let archive = cache.get(WEIR_ARCHIVES, &format!("{}.tar", key.finish()), |draft| {
+        step("add the programs to Weir's image", || {
+            docker_archive::add_layer(&base, &weir_layers::programs(&files)?, image, draft)
         })
     })?;
     // Keep a few, for other clones; each is about 400 MB.
-    cache.prune("image-weir", 3)?;
+    cache.prune(WEIR_ARCHIVES, 3)?;
     Ok(archive)
 }
 

@@ -23,6 +23,7 @@ pub mod control;
 pub mod cri_o;
 pub mod debian;
 pub mod demo;
+mod docker_archive;
 pub mod dpdk;
 pub mod earlier;
 mod go_source;
@@ -59,6 +60,7 @@ pub mod swap;
 pub mod thick_multus;
 pub mod versions;
 pub mod vlan;
+mod weir_layers;
 
 use std::path::Path;
 

@@ -37,9 +37,14 @@ pub fn architecture() -> &'static str {
 
 /// Writes the image with the content of `root` to the archive `out`.
 pub fn write_archive(out: &Path, root: &Path, image: &Image<'_>) -> Result<()> {
+    write_layer(out, &layer_of(root)?, image)
+}
+
+/// The content of `root` as a tar archive.
+pub(crate) fn layer_of(root: &Path) -> Result<Vec<u8>> {
     let mut layer = Builder::new(Vec::new());
     append_folder(&mut layer, root, Path::new(""))?;
-    write_layer(out, &layer.into_inner()?, image)
+    Ok(layer.into_inner()?)
 }
 
 /// Like [`write_archive`], with the content as a tar archive, which can have owners and file capabilities.
@@ -103,7 +108,12 @@ fn header(kind: EntryType, mode: u32, size: usize) -> Header {
     header
 }
 
-fn append_bytes<W: Write>(archive: &mut Builder<W>, name: &str, bytes: &[u8], mode: u32) -> Result<()> {
+pub(crate) fn append_bytes<W: Write>(
+    archive: &mut Builder<W>,
+    name: &str,
+    bytes: &[u8],
+    mode: u32,
+) -> Result<()> {
     archive.append_data(&mut header(EntryType::Regular, mode, bytes.len()), name, bytes)?;
     Ok(())
 }

@@ -92,7 +92,7 @@ impl Ovn {
                     &format!("--output=type=local,dest={}", draft.display()),
                     &format!("--build-arg={SKIP_PATCHES}={}", skipped_patches()),
                 ];
-                buildah.build_dockerfile(&options, Some(&self.folder), &[])
+                buildah.build_dockerfile(&options, Some(&self.folder))
             })
         })
     }

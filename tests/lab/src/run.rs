@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 /// How much of a failed program's output goes into the error.
 const OUTPUT_TAIL: usize = 3000;
 
-/// The environment of kubectl and Helm, which would otherwise spend a third of their short lives collecting garbage.
+/// The environment of short-lived Go programs. kubectl and Helm would otherwise spend a third of their time collecting garbage.
 pub(crate) const LAZY_GO_COLLECTOR: [(&str, &str); 1] = [("GOGC", "800")];
 
 /// A command with its arguments: `command("ip", ["link", "show"])`.

@@ -16,7 +16,7 @@ use nix::unistd::Pid;
 
 use crate::cache::{Cache, Key, remove};
 use crate::progress::{Look, quiet_step, say, wait_for};
-use crate::run::{capture, check, command, run};
+use crate::run::{LAZY_GO_COLLECTOR, capture, check, command, run};
 
 /// Cache kind of seeds.
 const KIND: &str = "containerd-seed";
@@ -103,6 +103,7 @@ fn fill(cache: &Cache, root: &Path, archives: &[PathBuf]) -> Result<()> {
     let child = Command::new("containerd")
         .arg("--config")
         .arg(&config)
+        .envs(LAZY_GO_COLLECTOR)
         .stdin(Stdio::null())
         .stdout(log.try_clone()?)
         .stderr(log)
@@ -118,7 +119,7 @@ fn fill(cache: &Cache, root: &Path, archives: &[PathBuf]) -> Result<()> {
     for archive in archives {
         let mut ctr = command("ctr", ["--address"]);
         ctr.arg(&socket).args(["--namespace", "k8s.io", "images", "import", "--digests=false"]).arg(archive);
-        check(&mut ctr)?;
+        check(ctr.envs(LAZY_GO_COLLECTOR))?;
     }
     containerd.stop()?;
     remove(&state)
