@@ -62,7 +62,7 @@ replace_northd() {
   record_patches
   sed -i '/^Version:/ s/$/+weir2/' /package/DEBIAN/control
   (cd /package && find usr -type f -exec md5sum {} + >DEBIAN/md5sums)
-  dpkg-deb --build /package "$output"
+  dpkg-deb -Zgzip -z1 --build /package "$output"
 }
 
 # The result is a package too, so that scanners find OVN's version.
@@ -86,7 +86,7 @@ Architecture: $(dpkg --print-architecture)
 Maintainer: Weir
 Description: OVN, built from its source
 END
-  dpkg-deb --build /package "$output"
+  dpkg-deb -Zgzip -z1 --build /package "$output"
 }
 
 if compgen -G "$input/*.deb" >/dev/null; then
@@ -99,3 +99,6 @@ else
   install_tools
   compile_archives
 fi
+
+# The build would spend time on storing them in a layer.
+rm -rf /ovs /ovn /unpacked /package /var/cache/apt/archives/*.deb /var/lib/apt/lists/*
