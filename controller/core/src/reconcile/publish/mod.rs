@@ -287,8 +287,8 @@ impl Publish {
         while self.flights.len() < IN_FLIGHT && looks < SYNCS_PER_CALL {
             looks += 1;
             let Some((place, object)) = self.dirty.pop_first() else { break };
-            debug_assert_eq!(self.places.get(&object), Some(&place));
-            self.places.remove(&object);
+            let indexed_place = self.places.remove(&object);
+            assert_eq!(indexed_place, Some(place));
             let now = now.get_or_insert_with(|| rfc3339(unix_s));
             if let Some(write) = self.sync_object(now_ms, now, &object, source) {
                 match &write {
