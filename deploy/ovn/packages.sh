@@ -47,7 +47,9 @@ replace_northd() {
   cd /ovs
   configure_source
   make_library lib/libopenvswitch.la conntrack{,-%} ct-dpif dpctl dpif{,-%} netdev{,-%} netlink-% odp-% ofp-% tc ipf \
-    bfd cfm lacp stp rstp{,-%} lldp/% ovs-lldp mcast-snooping classifier db-ctl-base rconn vconn vswitch-idl
+    bfd cfm lacp stp rstp{,-%} lldp/% ovs-lldp mcast-snooping classifier db-ctl-base rconn vconn vswitch-idl \
+    bundle dp-packet{,-%} flow learn learning-switch mac-learning match meta-flow multipath nx-match ovs-router pcap-file \
+    route-table table tnl-% tun-metadata
   make_library ovsdb/libovsdb.la %
   make ovsdb/ovsdb-idlc
 
