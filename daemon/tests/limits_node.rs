@@ -1,11 +1,17 @@
 //! Limits of the node's own port against a real ovs-vswitchd (userspace datapath), with measured rates.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use daemon::base::failpoint::{FailpointHook, dying};
+use daemon::host::netlink::Netlink;
 use daemon::kube::NodeView;
 use daemon::ovs::{BR_INT, PortSpec, plan};
 use daemon::pod::qos::{Enforcement, QosReconciler};
 use ovsdb::Value;
 
 use crate::support;
+use crate::support::drift::run;
 use crate::support::rates::{effect, is_near, keep_with_feed, mbits, until};
 use crate::support::{Node, wait_view};
 
@@ -136,4 +142,26 @@ async fn limits_count_as_missing_only_after_ovs_failed_to_create_ovn0() {
     keeper.pass(false).await;
     let held = effect(&node, "ovn0").unwrap().ingress;
     assert!(matches!(&held, Enforcement::Missing(why) if why.contains("has no device")), "{held:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_redirect_is_added_although_ovs_deletes_the_qdisc_meanwhile() {
+    let namespace = support::new_namespace();
+    let netlink = Netlink::in_namespace(&namespace).await.unwrap();
+    run(&namespace, "ip link add ovn0 type veth peer name target");
+    let port = netlink.require_link("ovn0").await.unwrap().index;
+    let target = netlink.require_link("target").await.unwrap().index;
+
+    let deleted = Arc::new(AtomicBool::new(false));
+    let once = deleted.clone();
+    let interfere: FailpointHook = Arc::new(move |step| {
+        if step == "add ingress qdisc" && !once.swap(true, Ordering::Relaxed) {
+            run(&namespace, "tc qdisc del dev ovn0 ingress");
+        }
+        false
+    });
+    dying(interfere, netlink.lead_ingress(port, target)).await.unwrap();
+
+    assert!(deleted.load(Ordering::Relaxed));
+    assert_eq!(netlink.ingress_led_to(port).await.unwrap(), Some(target));
 }

@@ -22,6 +22,9 @@ const PRIORITY: u16 = 0x5745;
 const ETH_P_ALL: u16 = 3;
 /// The parent handle of ingress filters.
 const INGRESS: TcHandle = TcHandle { major: u16::MAX, minor: 0 };
+/// Where ovs-vswitchd fails to police, it recreates the ingress qdisc after each change of any link. The new `ifb`
+/// link causes several such changes just before the redirect is added.
+const REDIRECT_RETRIES: usize = 5;
 
 /// Attributes of a filter `basic`: its actions, and policing as older kernels take it.
 const TCA_BASIC_ACT: u16 = 3;
@@ -177,6 +180,17 @@ impl Netlink {
     /// # Errors
     /// If the kernel lacks the discipline (`ingress`), the filter (`u32`) or the action (`mirred`).
     pub async fn lead_ingress(&self, index: u32, to: u32) -> Result<()> {
+        for _ in 0..REDIRECT_RETRIES {
+            match self.add_redirect(index, to).await {
+                Err(error) if error.errno() == Some(libc::EINVAL) => {}
+                result => return result,
+            }
+        }
+        self.add_redirect(index, to).await
+    }
+
+    /// Fails with `EINVAL` if the ingress qdisc is deleted meanwhile.
+    async fn add_redirect(&self, index: u32, to: u32) -> Result<()> {
         let (link, operation) =
             (signed(index)?, format!("redirect the ingress of link {index} to link {to}"));
         let error = |error| Error::netlink(operation.clone(), error);
@@ -185,6 +199,8 @@ impl Netlink {
             // OVS policing also creates the qdisc.
             _ => {}
         }
+        failpoint::done("add ingress qdisc").await;
+
         self.delete_redirect(index).await?;
         let filter = self.handle.traffic_filter(link).add();
         let filter = filter.parent(INGRESS.into()).priority(PRIORITY).protocol(ETH_P_ALL.to_be());
