@@ -1,7 +1,7 @@
 //! Adds a layer to an image in the format of `docker save`. buildah would copy and hash every layer several times.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::BufReader;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
@@ -51,11 +51,9 @@ fn push(list: &mut Value, item: Value) -> Result<()> {
 
 fn read_json(archive: &Path, file: &str) -> Result<Value> {
     for entry in Archive::new(File::open(archive)?).entries_with_seek()? {
-        let mut entry = entry?;
+        let entry = entry?;
         if file.as_bytes() == &*entry.path_bytes() {
-            let mut text = String::new();
-            entry.read_to_string(&mut text)?;
-            return Ok(serde_json::from_str(&text)?);
+            return Ok(serde_json::from_reader(BufReader::new(entry))?);
         }
     }
     bail!("{} has no {file}", archive.display())

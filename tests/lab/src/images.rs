@@ -244,7 +244,7 @@ pub fn archive_with(cache: &Cache, programs: &Programs, ovn: Option<&Ovn>, image
             docker_archive::add_layer(&base, &weir_layers::programs(&files)?, image, draft)
         })
     })?;
-    // Keep a few, for other clones; each is about 400 MB.
+    // Keep a few, for other clones; each is up to 700 MB.
     cache.prune(WEIR_ARCHIVES, 3)?;
     Ok(archive)
 }
