@@ -39,6 +39,7 @@ mod mtu;
 mod nat;
 mod networks;
 mod node;
+mod open_connections;
 mod orders;
 mod outage;
 mod policies;

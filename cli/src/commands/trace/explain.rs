@@ -230,8 +230,12 @@ impl<'a> Context<'a> {
         let repeated = matching.split_once('(').filter(|_| group.starts_with(crds::names::RESTRICTED_GROUP));
         let matching = repeated.and_then(|(_, rest)| rest.strip_suffix(')')).unwrap_or(matching);
         let squeezed = |text: &str| text.replace([' ', '(', ')'], "");
-        let same_rank =
-            |(_, acl): &(usize, &Acl)| u32::try_from(acl.priority) == Ok(priority) && acl.direction == side;
+        // The controller raises the lowest priorities, to make room for three ACLs of its own.
+        let may_be_raised = spec.is_some_and(|spec| (priority as usize) < spec.acls.len() + 3);
+        let is_written_at = |own: u32| own == priority || (own < priority && may_be_raised);
+        let same_rank = |(_, acl): &(usize, &Acl)| {
+            u32::try_from(acl.priority).is_ok_and(is_written_at) && acl.direction == side
+        };
         let mut of_spec = spec.into_iter().flat_map(|spec| &spec.acls).enumerate().filter(same_rank);
         let of_spec = of_spec.find(|(_, acl)| squeezed(&acl.r#match) == squeezed(matching));
         let hop = if let Some((index, _)) = of_spec {

@@ -64,6 +64,7 @@ mod quota;
 mod report;
 mod restricted;
 mod retained;
+mod revocation;
 pub(crate) mod rows;
 mod rule_balancer;
 mod security_group;
@@ -207,6 +208,7 @@ fn shared(view: &dyn view::View, unit: &SharedUnit) -> Facts {
         SharedUnit::SharedService(namespace, name) => {
             service_link::shared::compile(view, namespace, name, &mut facts)
         }
+        SharedUnit::Revocation(subnet, direction) => revocation::compile(view, subnet, direction, &mut facts),
         SharedUnit::DenyAll => security_group::deny_all(&mut facts),
         SharedUnit::FloatingIps(vpc) => nat::hairpin(view, vpc, &mut facts),
         SharedUnit::Announce(vpc, subnet) => nat::announcements(vpc, subnet, &mut facts),

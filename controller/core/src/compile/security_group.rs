@@ -12,6 +12,7 @@ use serde_json::json;
 
 use super::acl::{self, Direction, FAMILIES};
 use super::report::{self, Outcome, conflict, found, invalid};
+use super::revocation;
 use super::rows::{self, DEFAULT_TIER};
 use crate::compile::view::View;
 use crate::model::compiled::{EntryFact, Facts, Kind, ObjectRef, RowKey, SECURITY_GROUP, Table};
@@ -229,6 +230,7 @@ pub(super) fn deny_all(facts: &mut Facts) {
         let dhcp = dhcp.map(|(ip, from, to)| format!("{ip} && udp.src == {from} && udp.dst == {to}"));
         let discovery = format!("icmp6.type == {{{discovery}}} && icmp6.code == 0 && ip.ttl == 255");
         let allowed = [&dhcp[..], &[discovery, "ip.proto == 112".into()]].concat();
+        revocation::pass_to_tier(&group, direction.column(), DEFAULT_TIER, facts);
         for tier in [DEFAULT_TIER, DEFAULT_TIER + 1] {
             add_acl(&group, direction, (tier, DENY), "ip", "drop", facts);
             for matching in &allowed {

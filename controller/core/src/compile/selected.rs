@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use super::acl::Direction;
 use super::admin_policy::{self, Part};
-use super::{gateway, peer_sets, policy, policy_gaps, rows, steering};
+use super::{gateway, peer_sets, policy, policy_gaps, revocation, rows, steering};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::isolation::OVER_BUDGET;
@@ -51,6 +52,9 @@ pub(super) fn join(
                 policy_gaps::underlay(view, owner, provider, &allocation.subnet, facts);
                 let groups = policy::port_groups(view, owner);
                 facts.members.extend(groups.iter().map(|group| rows::member(&group.key, &allocation.port)));
+                if !groups.is_empty() {
+                    revocation::need_on_switch(&allocation.subnet, Direction::Ingress, facts);
+                }
             }
             Some(owner) if owner.kind != Kind::NetworkPolicy && config.enable_anp => {
                 let domain = stores.domain(&allocation.subnet).map(|domain| domain.name.clone());

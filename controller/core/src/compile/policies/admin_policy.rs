@@ -10,6 +10,7 @@ use crds::names;
 use ovsdb::Value;
 
 use crate::compile::acl::{self, Direction, Rule};
+use crate::compile::revocation;
 use crate::compile::rows::{self, DEFAULT_TIER};
 use crate::compile::view::View;
 use crate::compile::{audit, domain_names, peer_sets, policy, report, security_group};
@@ -110,6 +111,11 @@ fn add_rows(view: &dyn View, (object, spec): (&ObjectRef, &AdminSpec), part: &Pa
         }
     }
     let ingress = if part.grouped { &[][..] } else { &spec.ingress };
+    if let Some(deny) = ingress.iter().find(|rule| rule.action == Action::Deny) {
+        let (tier, _) = rank(spec, deny);
+        revocation::pass_to_tier(&group, Direction::Ingress.column(), tier, facts);
+    }
+
     for (direction, rules) in [(Direction::Ingress, ingress), (Direction::Egress, &spec.egress)] {
         if !rules.is_empty() {
             // OVN lets replies pass only on switches that have a stateful ACL, and before 25.03.1 it does not

@@ -74,7 +74,8 @@ pub(in crate::compile) fn compile(view: &dyn View, namespace: &Arc<str>, name: &
         first += rules.len();
     }
     let Policy { object, group, mut facts, refused, stateful, .. } = policy;
-    if !stateful {
+    // The ACLs of `revocation` need an ingress ACL after them.
+    if !stateful || spec.ingress.is_none() {
         make_stateful(&group, &mut facts);
     }
     if let Some(rules) = summary(&refused) {

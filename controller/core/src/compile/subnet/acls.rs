@@ -16,8 +16,8 @@ use ovsdb::Value;
 
 use super::super::acl::{self, Direction};
 use super::super::admin_policy::LAST;
-use super::super::meters;
 use super::super::rows::{self, RowBuilder, VLAN_GROUP};
+use super::super::{meters, revocation};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Keep, RowKey, Table};
 use crate::model::projected::SubnetView;
@@ -149,6 +149,12 @@ pub(super) fn rows(view: &dyn View, name: &str, spec: &SubnetSpec, facts: &mut F
     if spec.private {
         make_private(view, spec, &mut acls);
     }
+    for direction in [Direction::Ingress, Direction::Egress] {
+        free_lowest_priority(&mut acls, direction);
+        if acls.iter().any(|acl| acl.direction == direction.column() && acl.drops()) {
+            revocation::need_on_switch(name, direction, facts);
+        }
+    }
     add(view, name, spec, &acls, facts);
     if acls.iter().any(|acl| acl.of_spec && acl.direction == TO_PORT && acl.drops()) {
         exempt_router(name, spec, facts);
@@ -203,6 +209,20 @@ fn make_room_below(acls: &mut [Acl<'_>], admitted: &BTreeSet<String>) {
             }
             acl.priority = priority.max(lowest);
         }
+    }
+}
+
+/// Raises the ACLs above [`revocation::PRIORITY`], and others as far as needed to keep their order.
+fn free_lowest_priority(acls: &mut [Acl<'_>], direction: Direction) {
+    let applies = |acl: &Acl<'_>| acl.direction == direction.column();
+    let used: BTreeSet<i64> = acls.iter().filter(|acl| applies(acl)).map(|acl| acl.priority).collect();
+    let mut first_free = revocation::PRIORITY;
+    while used.contains(&first_free) {
+        first_free += 1;
+    }
+
+    for acl in acls.iter_mut().filter(|acl| applies(acl) && acl.priority < first_free) {
+        acl.priority += 1;
     }
 }
 

@@ -31,6 +31,8 @@ pub(crate) enum SharedUnit {
     LinkClients(Arc<str>),
     /// The load balancers by which service links reach a Service, by namespace and name.
     SharedService(Arc<str>, Arc<str>),
+    /// The ACLs that keep forbidden connections blocked, by subnet and ACL direction.
+    Revocation(Arc<str>, &'static str),
 }
 
 /// What the VIPs of one `Load_Balancer` row have in common.

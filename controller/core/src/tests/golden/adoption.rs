@@ -155,7 +155,9 @@ fn without(row: &Row, gone: &BTreeSet<ovsdb::Uuid>) -> Vec<(String, Column)> {
 }
 
 /// The rows that Weir adds for a private subnet, distributed subnets and a node, as table and name or match.
-const BESIDE: [(&str, &str); 6] = [
+const BESIDE: [(&str, &str); 8] = [
+    ("ACL", "ct.est && ct_mark.blocked == 1"),
+    ("ACL", "ct.est && ct_mark.blocked == 1"),
     ("ACL", "ip4.src == $weir_nodes_v4"),
     ("ACL", "ip4.src == 100.64.0.0/16"),
     ("Address_Set", "weir_nodes_v4"),

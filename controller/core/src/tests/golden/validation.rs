@@ -137,8 +137,9 @@ fn what_an_earlier_release_served_is_reported_and_stays() {
     edit(&mut bench, "udp and tcp");
     assert_false(&bench, &object, "Validated", "acls[0]");
     let acls = matches(&bench, "ACL");
-    let acls: Vec<_> = acls.iter().filter_map(|text| text.split(" && ").next()).collect();
-    assert_eq!(acls, [&*format!("outport == \"{name}-ovn-cluster\""), "udp"]);
+    let mut acls: Vec<_> = acls.iter().filter_map(|text| text.split(" && ").next()).collect();
+    acls.sort_unstable();
+    assert_eq!(acls, ["ct.est", "ct.est", &*format!("outport == \"{name}-ovn-cluster\""), "udp"]);
 }
 
 #[test]

@@ -141,6 +141,7 @@ fn described(row: &Row, parents: &BTreeMap<Uuid, Uuid>, names: &BTreeMap<Uuid, S
         "priority",
         "match",
         "direction",
+        "tier",
         "cidr",
         "chassis",
     ];
