@@ -101,6 +101,8 @@ keys! {
     SERVICE_LINK_PORTS = "service_link_ports";
     /// That Vip: a JSON list of pairs, each an address of the link's DNS and that of a pod which serves it.
     SERVICE_LINK_DNS = "service_link_dns";
+    /// That Vip: JSON with the link's last valid DNS addresses, and the present and former endpoints of its exports.
+    SERVICE_LINK_HISTORY = "service_link_history";
     /// Generated Service: label, the exported Service whose pods it lists.
     EXPORT_OF_LABEL = "export-of";
     /// Pod, namespace: IPPool or list of addresses.

@@ -209,6 +209,10 @@ fn connections_outlast_edits_and_restarts_and_end_with_their_grant(cluster: &Clu
             let client = host(cluster, namespace, "b")?;
             ips.iter().try_for_each(|ip| client.expect((*ip, ECHO), Some(answer)))?;
         }
+        // A blue/green switch leaves the pods `a` without any Service.
+        for namespace in ["acme", "platform"] {
+            edit(cluster, namespace, "service/held", json!({ "selector": { "app": "b" } }))?;
+        }
         cluster.kubectl(&["delete", "namespace", "globex"])?;
         cluster.kubectl(&["-n", SYSTEM, "delete", "pod", "-l", "app=kube-ovn-controller"])?;
         cluster.wait_system("kube-ovn-controller", 1)?;

@@ -1,11 +1,13 @@
 //! The Vip that holds a link's addresses in the default VPC. It also tells the nodes about the link, since no tenant
 //! can write it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::keys;
 use crds::service_link::{ExportedPort, SUBNET, VIP_PREFIX};
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::compile::generated::Generated;
@@ -47,12 +49,29 @@ pub(super) fn node<'a>(view: &'a dyn View, vpc: &Vpc) -> Option<&'a Arc<str>> {
     view.stores().named::<Vip>(&name(vpc))?.meta.annotations.get(keys::SERVICE_LINK_NODE)
 }
 
-/// What the nodes need to know about the link's load balancers.
+/// What a link remembers so that an edit does not cut traffic.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct History {
+    /// The last valid addresses of its DNS server.
+    pub(super) dns: Vec<IpAddr>,
+    /// By exported Service, the pods that may have open connections.
+    pub(super) endpoints: BTreeMap<String, BTreeSet<IpAddr>>,
+}
+
+pub(super) fn history(view: &dyn View, vpc: &Vpc) -> History {
+    let vip = view.stores().named::<Vip>(&name(vpc));
+    let text = vip.and_then(|vip| vip.meta.annotations.get(keys::SERVICE_LINK_HISTORY));
+    text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+}
+
+/// What the nodes need to know about the link's load balancers, and its new history.
 #[derive(Default)]
 pub(super) struct Served {
     pub(super) ports: Vec<ExportedPort>,
     /// Each address of the DNS server with each of its backends.
     pub(super) dns: Vec<(IpAddr, IpAddr)>,
+    pub(super) history: History,
 }
 
 /// States the Vip.
@@ -70,6 +89,7 @@ pub(super) fn keep(
                 keys::SERVICE_LINK_NODE: node,
                 keys::SERVICE_LINK_PORTS: json!(served.ports).to_string(),
                 keys::SERVICE_LINK_DNS: json!(served.dns).to_string(),
+                keys::SERVICE_LINK_HISTORY: json!(served.history).to_string(),
             },
         },
         "spec": { "subnet": SUBNET },

@@ -13,6 +13,7 @@ use super::balancers::{self, LinkBalancer};
 use super::listing::{self, ListedPod};
 use super::{Link, ports, settings};
 use crate::compile::generated::Generated;
+use crate::compile::lookup::pods;
 use crate::compile::report::{Outcome, Problem, problem};
 use crate::model::compiled::Facts;
 use crate::model::projected::Balancer;
@@ -22,12 +23,14 @@ use crate::model::watched::{NamedPort, Parsed, Protocol, ServiceSpec};
 /// the link's node.
 const MOST_SERVICE_PORTS: usize = 128;
 const MOST_ENDPOINT_PORTS: usize = 1024;
+/// The most addresses of former endpoints whose connections a link keeps. It bounds an annotation of its Vip.
+const MOST_FORMER_ENDPOINTS: usize = 1024;
 
 #[derive(Default)]
 pub(super) struct Exports {
     pub(super) ports: Vec<ExportedPort>,
-    /// The addresses of the Services' pods.
-    pub(super) backends: BTreeSet<IpAddr>,
+    /// The addresses of each Service's present and former pods.
+    pub(super) backends: BTreeMap<String, BTreeSet<IpAddr>>,
     /// Each with the namespace of its Service.
     pub(super) problems: Vec<(String, Problem)>,
 }
@@ -37,6 +40,8 @@ struct Export<'a> {
     name: &'a str,
     service: &'a Parsed<ServiceSpec>,
     backends: Vec<Backend<'a>>,
+    /// The endpoints that are no pods of this VPC.
+    foreign: Vec<Backend<'a>>,
 }
 
 /// Names a port: its Service, its pod if it is a pod's, its protocol and its number.
@@ -52,13 +57,74 @@ impl<'a> Export<'a> {
         if service.spec.ports.is_empty() {
             return refuse("it has no ports");
         }
-        let mut backends = backends::of(link.view, service, link.name());
+
         let is_foreign = |it: &Backend<'_>| it.place == Place::Elsewhere || it.endpoint.pod.is_none();
-        if let Some(backend) = backends.iter().find(|it| is_foreign(it)) {
-            return refuse(&format!("its endpoint {} is not a pod in this network", backend.endpoint.ip));
-        }
+        let all = backends::of(link.view, service, link.name());
+        let (foreign, mut backends): (Vec<_>, Vec<_>) = all.into_iter().partition(is_foreign);
         backends.retain(|backend| backend.place == Place::Inside);
-        Ok(Self { name, service, backends })
+        Ok(Self { name, service, backends, foreign })
+    }
+
+    fn check_foreign(&self) -> Outcome {
+        let Some(backend) = self.foreign.first() else { return Ok(()) };
+        let name = self.name;
+        let ip = backend.endpoint.ip;
+        problem(
+            "NotAllowed",
+            format!("Service {name} is not exported in full: its endpoint {ip} is not a pod in this network"),
+        )
+    }
+
+    /// Leaves out the endpoints beyond a number of ports. Ready ones go first, and among them those that were served.
+    fn limit_endpoints(&mut self, link: &Link<'_>, most_ports: usize) -> Outcome {
+        if self.pod_keys().count() <= most_ports {
+            return Ok(());
+        }
+
+        let served = link.history.endpoints.get(self.name);
+        self.backends.sort_by_key(|Backend { endpoint, .. }| {
+            let is_new = served.is_none_or(|served| !served.contains(&endpoint.ip));
+            (!endpoint.ready, is_new, endpoint.pod.clone())
+        });
+        let mut ports = 0;
+        self.backends.retain(|backend| {
+            ports += backend.ports.len();
+            ports <= most_ports
+        });
+        self.backends.sort_by_key(|backend| backend.endpoint.ip);
+
+        let name = self.name;
+        problem(
+            "QuotaExceeded",
+            format!(
+                "Service {name} is not exported in full: a network exports at most {MOST_ENDPOINT_PORTS} ports of endpoints"
+            ),
+        )
+    }
+
+    /// The addresses of its pods, and of former ones that still exist. `room` is how many more of those the link keeps.
+    fn connected(&self, link: &Link<'_>, room: &mut usize) -> BTreeSet<IpAddr> {
+        let present: BTreeSet<IpAddr> = self.backends.iter().map(|backend| backend.endpoint.ip).collect();
+        let Some(earlier) = link.history.endpoints.get(self.name) else { return present };
+
+        let exists =
+            |ip: &IpAddr| link.subnets.iter().any(|(subnet, _)| link.view.holder(subnet, *ip).is_some());
+        let former: BTreeSet<IpAddr> =
+            earlier.difference(&present).copied().filter(exists).take(*room).collect();
+        *room -= former.len();
+        &present | &former
+    }
+
+    /// Whether the default VPC may serve the ClusterIPs itself: with its own pods, or to reject connections.
+    fn is_served_by_default_vpc(&self, link: &Link<'_>) -> bool {
+        let view = link.view;
+        let namespace = &self.service.meta.namespace;
+        let is_there = |Backend { endpoint, .. }: &Backend<'_>| {
+            let addresses = |pod| pods::addresses_in(view, namespace, pod, &view.config().cluster_router);
+            endpoint.pod.as_deref().is_some_and(|pod| addresses(pod).contains(&endpoint.ip))
+        };
+        (self.backends.is_empty() || self.foreign.iter().any(is_there))
+            && !view.stores().is_enclosed(namespace)
     }
 
     fn key(&self, backend: Option<&Backend<'a>>, port: &NamedPort) -> Key<'a> {
@@ -85,8 +151,7 @@ impl<'a> Export<'a> {
         let view = link.view;
         let spec = &self.service.spec;
         let mut exported = Vec::new();
-        // The default VPC may serve a Service without endpoints itself, to reject connections.
-        if self.backends.is_empty() && !view.stores().is_enclosed(&self.service.meta.namespace) {
+        if self.is_served_by_default_vpc(link) {
             return exported;
         }
         for (ip, port) in spec.cluster_ips.iter().flat_map(|ip| spec.ports.iter().map(|port| (*ip, port))) {
@@ -151,8 +216,10 @@ pub(super) fn serve<'a>(
     let admitted = admit(link, entries, &mut exports.problems);
     let mut numbers = ports::assign(admitted.iter().flat_map(Export::service_keys), ports::OF_SERVICES);
     numbers.extend(ports::assign(admitted.iter().flat_map(Export::pod_keys), ports::OF_PODS));
+
+    let mut room = MOST_FORMER_ENDPOINTS;
     for export in &admitted {
-        exports.backends.extend(export.backends.iter().map(|backend| backend.endpoint.ip));
+        exports.backends.insert(export.name.into(), export.connected(link, &mut room));
         exports.ports.extend(export.serve_cluster_ips(link, &numbers, facts));
         let pods = export.serve_pods(link, &numbers, facts);
         if let Err(problem) = listing::generate(link, export.service, &pods, generated, facts) {
@@ -173,24 +240,22 @@ fn admit<'a>(
     let mut service_ports = 0;
     let mut endpoint_ports = 0;
     for name in entries.iter().map(|entry| entry.trim()).filter(|name| seen.insert(*name)) {
-        let outcome = Export::find(link, name).and_then(|export| {
-            let of_services = service_ports + export.service_keys().count();
-            let of_endpoints = endpoint_ports + export.pod_keys().count();
-            if of_services > MOST_SERVICE_PORTS || of_endpoints > MOST_ENDPOINT_PORTS {
-                let limits =
-                    format!("{MOST_SERVICE_PORTS} ports of Services and {MOST_ENDPOINT_PORTS} of endpoints");
+        let outcome = Export::find(link, name).and_then(|mut export| {
+            if service_ports + export.service_keys().count() > MOST_SERVICE_PORTS {
                 return problem(
                     "QuotaExceeded",
-                    format!("Service {name} is not exported: a network exports at most {limits}"),
+                    format!("Service {name} is not exported: a network exports at most {MOST_SERVICE_PORTS} ports of Services"),
                 );
             }
-            service_ports = of_services;
-            endpoint_ports = of_endpoints;
-            Ok(export)
+
+            let complete = export.limit_endpoints(link, MOST_ENDPOINT_PORTS - endpoint_ports).and(export.check_foreign());
+            service_ports += export.service_keys().count();
+            endpoint_ports += export.pod_keys().count();
+            admitted.push(export);
+            complete
         });
-        match outcome {
-            Ok(export) => admitted.push(export),
-            Err(problem) => problems.push((name.split('/').next().unwrap_or_default().into(), problem)),
+        if let Err(problem) = outcome {
+            problems.push((name.split('/').next().unwrap_or_default().into(), problem));
         }
     }
     admitted

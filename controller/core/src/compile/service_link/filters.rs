@@ -39,7 +39,7 @@ pub(super) fn address_sets(name: &str, facts: &mut Facts) {
     }
 }
 
-/// `vips` are the addresses that the VPC's pods may reach, and `backends` the pods of its exported Services.
+/// `vips` are the addresses that the VPC's pods may reach, and `backends` the present and former pods of its exported Services.
 pub(super) fn add(link: &Link<'_>, vips: &BTreeSet<IpAddr>, backends: &BTreeSet<IpAddr>, facts: &mut Facts) {
     outbound(link, &Vec::from_iter(vips.iter().copied().map(IpNet::from)), facts);
     inbound(link, backends, facts);

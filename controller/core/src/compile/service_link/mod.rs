@@ -54,6 +54,7 @@ struct Link<'a> {
     address: Arc<Allocation>,
     /// The subnets that use the VPC's router.
     subnets: Vec<(Arc<str>, Arc<SubnetView>)>,
+    history: address::History,
 }
 
 impl Link<'_> {
@@ -205,7 +206,14 @@ fn open<'a>(
     let names = view.vpc_subnets(&vpc.meta.name);
     let routed = names.iter().filter(|name| steering::check_routed(view, name).is_ok());
     let subnets = routed.filter_map(|name| Some((name.clone(), view.subnet(name).filter(|it| it.is_ovn())?)));
-    Ok(Link { view, vpc, settings, address, subnets: subnets.collect() })
+    Ok(Link {
+        view,
+        vpc,
+        settings,
+        address,
+        subnets: subnets.collect(),
+        history: address::history(view, vpc),
+    })
 }
 
 fn serve(
@@ -223,14 +231,18 @@ fn serve(
         Err(problem) => return address::keep(link.vpc, "", &served, generated, facts).and(Err(problem)),
     };
     let mut vips = BTreeSet::new();
-    let dns = dns::serve(link, &mut vips, &mut served.dns, generated, facts);
+    let dns = dns::serve(link, &mut vips, &mut served, generated, facts);
     state.settings = shared::attach(link, &mut vips, facts);
     state.settings.extend(clients::check(&link.settings.export_to).err());
+    state.settings.extend(host.problem());
     let exports = exports::serve(link, exported, generated, facts);
     state.exports = exports.problems;
     served.ports = exports.ports;
+    let backends = exports.backends.values().flatten().copied().collect();
+    served.history.endpoints = exports.backends;
+
     topology::add(link, &host, &vips, facts);
-    filters::add(link, &vips, &exports.backends, facts);
+    filters::add(link, &vips, &backends, facts);
     address::keep(link.vpc, &host.node, &served, generated, facts)?;
     dns
 }

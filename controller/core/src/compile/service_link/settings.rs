@@ -2,7 +2,7 @@
 
 use crds::spec::{ServiceLink, VpcFields};
 
-use super::{clients, dns, shared};
+use super::{clients, dns, placement, shared};
 use crate::compile::report::{Outcome, found, invalid, problem};
 use crate::compile::rows::NOT_YET;
 use crate::compile::view::View;
@@ -25,7 +25,8 @@ pub(in crate::compile) fn check(view: &dyn View, settings: &ServiceLink) -> Outc
     check_cluster(view)?;
     clients::check(&settings.export_to)?;
     settings.dns.iter().try_for_each(|dns| dns::check(view, dns))?;
-    settings.shared_services.iter().try_for_each(|entry| shared::find(view, entry).map(drop))
+    settings.shared_services.iter().try_for_each(|entry| shared::find(view, entry).map(drop))?;
+    placement::check(view, settings)
 }
 
 pub(super) fn check_cluster(view: &dyn View) -> Outcome {

@@ -9,6 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use crds::spec::LinkDns;
 
+use super::address::Served;
 use super::balancers::LinkBalancer;
 use super::{Link, settings};
 use crate::compile::generated::{self, Generated};
@@ -71,7 +72,7 @@ fn image<'a>(view: &'a dyn View, dns: &'a LinkDns) -> Outcome<&'a str> {
 pub(super) fn serve(
     link: &Link<'_>,
     vips: &mut BTreeSet<IpAddr>,
-    served: &mut Vec<(IpAddr, IpAddr)>,
+    served: &mut Served,
     generated: &mut Generated<'_>,
     facts: &mut Facts,
 ) -> Outcome {
@@ -82,7 +83,11 @@ pub(super) fn serve(
     let object = ObjectRef::namespaced(Kind::Deployment, namespace.clone(), name);
     // A running server outlasts a mistake in its settings.
     generated.retain(object.clone());
-    vips.extend(link.usable("the DNS server", &addresses(view, dns)?)?);
+    let usable = |addresses: &[IpAddr]| link.usable("the DNS server", addresses);
+    let configured = addresses(view, dns).and_then(|addresses| usable(&addresses));
+    served.history.dns = configured.clone().or_else(|_| usable(&link.history.dns)).unwrap_or_default();
+    vips.extend(&served.history.dns);
+
     let mut ready = generated::pods(view, namespace, &link.vpc.meta);
     ready.retain(|pod| pod.ready);
     // Kubernetes needs most of a minute to notice that a pod's node has failed.
@@ -96,7 +101,7 @@ pub(super) fn serve(
         .collect();
     for vip in vips.iter() {
         let of_family = servers.iter().filter(|ip| ip.is_ipv4() == vip.is_ipv4());
-        served.extend(of_family.clone().map(|ip| (*vip, *ip)));
+        served.dns.extend(of_family.clone().map(|ip| (*vip, *ip)));
         for protocol in [Protocol::Tcp, Protocol::Udp] {
             let backends = of_family.clone().map(|ip| SocketAddr::new(*ip, PORT));
             LinkBalancer::own(link, protocol, false).attach(link, facts).serve(
@@ -107,6 +112,8 @@ pub(super) fn serve(
             );
         }
     }
+
+    configured?;
     generated.apply(facts, object.clone(), workload::deployment(link, dns, &object.name)?)?;
     if servers.is_empty() {
         return pending(format!(

@@ -76,9 +76,108 @@ fn a_link_leaves_a_failed_node_and_stays_away() {
 #[case(json!({ "nodeSelector": { "matchLabels": { "no": "node" } } }), "matches serviceLink.nodeSelector")]
 fn a_bad_setting_is_a_condition(#[case] settings: Value, #[case] words: &str) {
     let (mut bench, main) = linked();
+    let node = link_node(&bench);
+    let routers = columns(&bench, "Logical_Router", &["name", "options"]);
+
     change(&mut bench, &class(), json!({ "serviceLink": settings }));
     bench.pass(10_000);
+
     assert_linked(&bench, &main, words);
+    assert_eq!(link_node(&bench), node);
+    assert_eq!(columns(&bench, "Logical_Router", &["name", "options"]), routers);
+    assert_quiet(&mut bench);
+}
+
+#[test]
+fn a_malformed_dns_address_leaves_the_server_reachable() {
+    let (mut bench, main) = linked();
+    let dns = |address| json!({ "serviceLink": { "dns": { "addresses": [address], "image": "coredns" } } });
+    change(&mut bench, &class(), dns("10.96.0.53"));
+    change(&mut bench, &main, json!({ "dns": true }));
+    bench.pass(10_000);
+    let rows = all_rows(&bench);
+    assert!(rows.contains("10.96.0.53:53"));
+
+    change(&mut bench, &class(), dns("10.96.0.530"));
+    bench.pass(10_000);
+
+    assert_linked(&bench, &main, "is not an IP address");
+    assert_eq!(all_rows(&bench), rows);
+    assert_quiet(&mut bench);
+}
+
+fn endpoint(bench: &Bench, pod: &ObjectRef) -> Value {
+    let target = json!({ "kind": "Pod", "namespace": pod.namespace, "name": pod.name });
+    json!({ "addresses": [ip_of(bench, pod)], "targetRef": target })
+}
+
+/// Sets the endpoints of `a/shop`.
+fn set_endpoints(bench: &mut Bench, endpoints: &[Value], ports: u16) {
+    let slice = ObjectRef::namespaced(Kind::EndpointSlice, "a", "shop");
+    let ports: Value = (1..=ports).map(|port| json!({ "name": format!("p{port}"), "port": port })).collect();
+    let metadata = json!({ "labels": { "kubernetes.io/service-name": "shop" } });
+    let body = json!({ "metadata": metadata, "addressType": "IPv4", "ports": ports, "endpoints": endpoints });
+
+    if bench.api.get(&slice).is_some() {
+        bench.api.edit(&slice, body);
+    } else {
+        bench.api.create(&slice, body).unwrap();
+    }
+    bench.pass(60_000);
+}
+
+/// Whether one of the link's own rows in a table has the address.
+fn link_has(bench: &Bench, table: &str, column: &str, ip: &str) -> bool {
+    let rows = columns(bench, table, &["name", column]);
+    let mut own = rows.iter().filter(|row| row.contains("weir_link"));
+    own.any(|row| row.split(|c: char| !c.is_ascii_digit() && c != '.').any(|word| word == ip))
+}
+
+fn is_balanced(bench: &Bench, pod: &ObjectRef) -> bool {
+    link_has(bench, "Load_Balancer", "vips", &ip_of(bench, pod).unwrap())
+}
+
+#[test]
+fn a_former_endpoint_keeps_its_connections_while_its_pod_and_the_export_exist() {
+    let (mut bench, main) = linked();
+    change(&mut bench, &class(), json!({ "quota": { "addresses": 20 } }));
+    let pods = ["red", "blue", "green", "never"].map(|name| start(&mut bench, "a", name));
+    let ips = pods.each_ref().map(|pod| ip_of(&bench, pod).unwrap());
+    let admitted = |bench: &Bench| ips.each_ref().map(|ip| link_has(bench, "Address_Set", "addresses", ip));
+
+    for pod in &pods[..3] {
+        let endpoints = [endpoint(&bench, pod)];
+        set_endpoints(&mut bench, &endpoints, 1);
+    }
+    assert_eq!(pods.each_ref().map(|pod| is_balanced(&bench, pod)), [false, false, true, false]);
+    assert_eq!(admitted(&bench), [true, true, true, false]);
+    assert_quiet(&mut bench);
+
+    delete(&mut bench, &pods[0]);
+    assert_eq!(admitted(&bench), [false, true, true, false]);
+
+    change(&mut bench, &main, json!({ "exportedServices": [] }));
+    assert_eq!(admitted(&bench), [false; 4]);
+}
+
+#[test]
+fn an_export_skips_only_the_endpoints_that_it_cannot_serve() {
+    let (mut bench, main) = linked();
+    change(&mut bench, &class(), json!({ "quota": { "addresses": 20 } }));
+    let pods: Vec<_> = (0..11).map(|index| start(&mut bench, "a", &format!("p{index}"))).collect();
+    let endpoints: Vec<_> = pods.iter().map(|pod| endpoint(&bench, pod)).collect();
+
+    set_endpoints(&mut bench, &[endpoints[1].clone(), json!({ "addresses": ["10.200.0.99"] })], 1);
+    assert_linked(&bench, &main, "10.200.0.99 is not a pod in this network");
+    assert!(is_balanced(&bench, &pods[1]));
+    assert!(!link_has(&bench, "Load_Balancer", "vips", "10.200.0.99"));
+
+    set_endpoints(&mut bench, &endpoints[1..], 100);
+    assert_linked(&bench, &main, "True");
+    set_endpoints(&mut bench, &endpoints, 100);
+    assert_linked(&bench, &main, "QuotaExceeded");
+    assert!(pods[1..].iter().all(|pod| is_balanced(&bench, pod)));
+    assert!(!is_balanced(&bench, &pods[0]));
     assert_quiet(&mut bench);
 }
 
