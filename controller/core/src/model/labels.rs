@@ -19,7 +19,7 @@ pub(crate) fn anchors(labels: &StringMap) -> impl Iterator<Item = Anchor> {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) struct Labels(Arc<[Requirement]>);
 
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 struct Requirement {
     key: Arc<str>,
     /// `None` is any value.
@@ -58,6 +58,19 @@ impl Labels {
             let listed = |value| values.as_ref().is_none_or(|values| values.contains(value));
             labels.get(key).is_some_and(listed) != *negated
         })
+    }
+
+    /// Selects what both select.
+    pub(crate) fn and(&self, other: &Self) -> Self {
+        let mut all = [&*self.0, &*other.0].concat();
+        all.sort();
+        all.dedup();
+        Self(all.into())
+    }
+
+    /// The number of its keys and values.
+    pub(crate) fn size(&self) -> usize {
+        self.0.iter().map(|requirement| 1 + requirement.values.as_ref().map_or(0, Vec::len)).sum()
     }
 
     /// Every object that matches has one of these anchors.

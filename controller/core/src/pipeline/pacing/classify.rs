@@ -1,15 +1,14 @@
 //! Whether a change may wait, and which part of it must not.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use crds::TenantNetworkSpec;
 
 use super::Lane;
+use super::intersection::{self, is_subsequence};
 use crate::model::compiled::Kind;
-use crate::model::watched::{Object, Parsed, Pod, PolicyRule, PolicySpec, ServiceSpec};
-
-/// How far from its former place an edited policy's rule is looked for, which bounds the comparison.
-const NEARBY_RULES: usize = 32;
+use crate::model::watched::{Endpoint, Endpoints, Object, Parsed, Pod, PolicySpec, ServiceSpec};
 
 pub(super) enum Class {
     /// It rewrites nothing, or happens only once in a pod's life.
@@ -30,13 +29,18 @@ pub(super) fn is_paced(kind: Kind) -> bool {
     [Kind::Pod, Kind::NetworkPolicy, Kind::Service, Kind::EndpointSlice, Kind::TENANT_NETWORK].contains(&kind)
 }
 
-pub(super) fn change(old: Option<&Object>, new: Option<&Object>) -> Class {
+/// With `may_rewrite`, the part that must not wait can do more than remove entries, in order to spare allowed traffic.
+pub(super) fn change(old: Option<&Object>, new: Option<&Object>, may_rewrite: bool) -> Class {
     match (old, new) {
         (None, None) => Class::Free,
         (Some(Object::Pod(old)), Some(Object::Pod(new))) => pod(old, new),
         (Some(old), Some(new)) if old.same_input(new) => Class::Free,
-        (Some(Object::NetworkPolicy(old)), Some(Object::NetworkPolicy(new))) => policy(old, &new.spec),
-        (Some(Object::NetworkPolicy(old)), None) => policy(old, &without_rules(&old.spec)),
+        (Some(Object::NetworkPolicy(old)), Some(Object::NetworkPolicy(new))) => {
+            policy(old, &new.spec, may_rewrite)
+        }
+        (Some(Object::NetworkPolicy(old)), None) if !may_rewrite => {
+            policy(old, &without_rules(&old.spec), false)
+        }
         (None, Some(Object::NetworkPolicy(new))) => {
             Class::Paced { lane: Lane::Policies, closing: Some(with_spec(new, without_rules(&new.spec))) }
         }
@@ -44,6 +48,9 @@ pub(super) fn change(old: Option<&Object>, new: Option<&Object>) -> Class {
         (Some(_), None) => Class::Removal,
         (Some(Object::Service(old)), Some(Object::Service(new))) => service(&old.spec, &new.spec),
         (Some(Object::TenantNetwork(old)), Some(Object::TenantNetwork(new))) => network(&old.spec, &new.spec),
+        (Some(Object::EndpointSlice(old)), Some(Object::EndpointSlice(new))) => {
+            endpoints(old, new, may_rewrite)
+        }
         (Some(_), Some(_)) => Lane::Backlog.into(),
     }
 }
@@ -85,11 +92,12 @@ fn network(old: &TenantNetworkSpec, new: &TenantNetworkSpec) -> Class {
     }
 }
 
-fn policy(old: &Parsed<PolicySpec>, new: &PolicySpec) -> Class {
+fn policy(old: &Parsed<PolicySpec>, new: &PolicySpec, may_rewrite: bool) -> Class {
     let spec = &*old.spec;
+    let may_narrow = may_rewrite && spec.subject == new.subject;
     let closed = PolicySpec {
-        ingress: remaining(spec.ingress.as_deref(), new.ingress.as_deref()),
-        egress: remaining(spec.egress.as_deref(), new.egress.as_deref()),
+        ingress: intersection::of_rules(spec.ingress.as_deref(), new.ingress.as_deref(), may_narrow),
+        egress: intersection::of_rules(spec.egress.as_deref(), new.egress.as_deref(), may_narrow),
         ..spec.clone()
     };
     let closing = (closed != *spec).then(|| with_spec(old, closed));
@@ -103,24 +111,26 @@ fn policy(old: &Parsed<PolicySpec>, new: &PolicySpec) -> Class {
     Class::Paced { lane, closing }
 }
 
-/// The rules of one direction that allow nothing beyond the old rules and the new ones, and need no new allowing ACL.
-fn remaining(old: Option<&[PolicyRule]>, new: Option<&[PolicyRule]>) -> Option<Box<[PolicyRule]>> {
-    let Some(new) = new else { return old.map(Box::from) };
-    let stays = |(place, rule): &(usize, &PolicyRule)| {
-        let mut nearby = new.iter().skip(place.saturating_sub(NEARBY_RULES)).take(2 * NEARBY_RULES);
-        nearby.any(|wider| covers(&wider.peers, &rule.peers) && covers(&wider.ports, &rule.ports))
+/// An endpoint that goes or stops being ready does so at once. New ones wait, unless no other is ready.
+fn endpoints(old: &Parsed<Endpoints>, new: &Parsed<Endpoints>, may_rewrite: bool) -> Class {
+    let by_ip: HashMap<_, _> = new.spec.endpoints.iter().map(|endpoint| (endpoint.ip, endpoint)).collect();
+    let narrowed = |old: &Endpoint| {
+        let new = by_ip.get(&old.ip).filter(|new| new.pod == old.pod)?;
+        let draining = new.draining && (old.ready || old.draining);
+        Some(Endpoint { ready: old.ready && new.ready, draining, ..old.clone() })
     };
-    Some(old.unwrap_or_default().iter().enumerate().filter(stays).map(|(_, rule)| rule.clone()).collect())
-}
+    let remaining: Box<[Endpoint]> = old.spec.endpoints.iter().filter_map(narrowed).collect();
+    if remaining == old.spec.endpoints {
+        return Lane::Backlog.into();
+    }
 
-/// Whether a rule's list certainly matches all that another does. An empty list matches everything.
-fn covers<T: PartialEq>(wider: &[T], narrower: &[T]) -> bool {
-    wider.is_empty() || (!narrower.is_empty() && is_subsequence(narrower, wider))
-}
-
-fn is_subsequence<T: PartialEq>(part: &[T], whole: &[T]) -> bool {
-    let mut rest = whole.iter();
-    part.iter().all(|item| rest.any(|other| other == item))
+    let spec = if may_rewrite && !remaining.iter().any(|endpoint| endpoint.ready) {
+        new.spec.clone()
+    } else {
+        Arc::new(Endpoints { ports: old.spec.ports.clone(), endpoints: remaining })
+    };
+    let closing = Object::EndpointSlice(Arc::new(Parsed { meta: old.meta.clone(), spec }));
+    Class::Paced { lane: Lane::Backlog, closing: Some(closing) }
 }
 
 fn without_rules(spec: &PolicySpec) -> PolicySpec {

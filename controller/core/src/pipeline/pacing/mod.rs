@@ -7,6 +7,7 @@
 //! A change that may take access away does not queue behind the others; see [`Lane`].
 
 mod classify;
+mod intersection;
 pub(super) mod weight;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +24,9 @@ use classify::Class;
 const BURST_MS: u64 = 40_000;
 /// How long a change that has waited yields to transactions in flight, such as those of other tenants' pods.
 const YIELD_MS: u64 = 500;
+/// How often an object can be rewritten ahead of its turn. Without a limit, narrowing a range of ports one by one would
+/// evade the rate.
+const MOST_REWRITES: u8 = 4;
 
 /// Each lane has its own credit.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,6 +62,8 @@ struct Account {
     paid_at_ms: BTreeMap<Lane, u64>,
     queue: BTreeMap<Place, Change>,
     places: BTreeMap<ObjectRef, Place>,
+    /// How often each object was changed ahead of its turn, since its last change that had credit.
+    rewrites: BTreeMap<ObjectRef, u8>,
 }
 
 impl Account {
@@ -110,15 +116,29 @@ impl Pacer {
         let earlier = self.update(&namespace, |account| account.withdraw(&change.object));
         let base = weight::base(change.object.kind);
         let bill = |lane| Some(Bill { namespace: namespace.clone(), lane, base });
+
+        let old = world.object(&change.object);
+        let account = self.accounts.entry(namespace.clone()).or_default();
+        let rewrites = account.rewrites.get(&change.object).copied().unwrap_or_default();
         let (lane, closing) =
-            match classify::change(world.object(&change.object).as_ref(), change.new.as_ref()) {
+            match classify::change(old.as_ref(), change.new.as_ref(), rewrites < MOST_REWRITES) {
                 Class::Free => return Some((change, None)),
-                Class::Removal => return Some((change, bill(Lane::Backlog))),
+                Class::Removal => {
+                    account.rewrites.remove(&change.object);
+                    return Some((change, bill(Lane::Backlog)));
+                }
                 Class::Paced { lane, closing } => (lane, closing),
             };
-        if self.accounts.get(&namespace).is_none_or(|account| account.is_open(lane, now_ms)) {
+        if account.is_open(lane, now_ms) {
+            account.rewrites.remove(&change.object);
             return Some((change, bill(lane)));
         }
+        if closing.is_some() {
+            // A new object has paid for nothing yet.
+            let count = if old.is_some() { rewrites.saturating_add(1) } else { MOST_REWRITES };
+            account.rewrites.insert(change.object.clone(), count);
+        }
+
         if earlier.is_none() {
             self.events.extend(warning(&change, rate));
         }
@@ -140,7 +160,10 @@ impl Pacer {
         }
         let namespace = self.due.first()?.1.clone();
         let ((lane, _), change) = self.update(&namespace, |account| {
-            account.queue.pop_first().inspect(|(_, change)| _ = account.places.remove(&change.object))
+            account.queue.pop_first().inspect(|(_, change)| {
+                account.places.remove(&change.object);
+                account.rewrites.remove(&change.object);
+            })
         })?;
         let base = weight::base(change.object.kind);
         Some((change, Bill { namespace, lane, base }))
@@ -185,6 +208,7 @@ impl Pacer {
             self.update(&namespace, |account| {
                 account.queue.retain(|_, change| change.object.kind != kind);
                 account.places.retain(|object, _| object.kind != kind);
+                account.rewrites.retain(|object, _| object.kind != kind);
             });
         }
     }

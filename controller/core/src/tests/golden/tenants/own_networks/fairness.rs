@@ -146,3 +146,85 @@ fn endless_edits_are_paced_but_delay_neither_a_restriction_nor_another_tenant() 
     assert_eq!(vips(&bench).len(), 300);
     assert_quiet(&mut bench);
 }
+
+/// Uses up the allowances of namespace `b`.
+fn run_into_debt(bench: &mut Bench) {
+    let noisy = policy_in("b", "noisy");
+    add(bench, &noisy, allow_ports([1]));
+    let media = service(bench, 9, 1);
+    for round in 1..=30 {
+        bench.api.edit(&noisy, json!({ "spec": allow_ports(round * 1000..round * 1000 + 100) }));
+        bench.api.edit(&media, json!({ "spec": { "ports": ports(if round % 2 == 0 { 300 } else { 1 }) } }));
+        bench.later(10);
+    }
+}
+
+fn one_rule(cidr: &str, ports: &Value) -> Value {
+    json!({ "podSelector": {}, "ingress": [{ "from": [{ "ipBlock": { "cidr": cidr } }], "ports": ports }] })
+}
+
+#[test]
+fn a_paced_policy_keeps_what_both_versions_allow() {
+    let mut bench = neighbors();
+    let door = policy_in("b", "door");
+    add(&mut bench, &door, one_rule("192.0.2.0/24", &json!([{ "port": 80 }, { "port": 443 }])));
+    run_into_debt(&mut bench);
+
+    bench
+        .api
+        .edit(&door, json!({ "spec": one_rule("192.0.2.0/25", &json!([{ "port": 80 }, { "port": 22 }])) }));
+    bench.later(0);
+    let mut acls = acls_of(&bench, "web.b");
+    acls.retain(|acl| acl.contains("192.0.2.0/"));
+    assert!(matches!(&acls[..], [acl] if acl.ends_with("{192.0.2.0/25} && tcp.dst == 80")), "{acls:?}");
+
+    // Isolating its pods until its turn would cut what the policy allowed.
+    bench.api.remove(&door);
+    bench.later(0);
+    assert!(bench.row("Port_Group", "door.b").is_none());
+}
+
+#[test]
+fn narrowing_a_policy_again_and_again_does_not_evade_pacing() {
+    let mut bench = neighbors();
+    let door = policy_in("b", "door");
+    let up_to = |last: u16| one_rule("192.0.2.0/24", &json!([{ "port": 1, "endPort": last }]));
+    add(&mut bench, &door, up_to(200));
+    run_into_debt(&mut bench);
+
+    let before = bench.core().counters().commit.operations;
+    for last in (100..200).rev() {
+        bench.api.edit(&door, json!({ "spec": up_to(last) }));
+        bench.later(0);
+        assert!(!has_acl(&bench, "web.b", &format!("tcp.dst <= {}", last + 1)));
+    }
+    let operations = bench.core().counters().commit.operations - before;
+    assert!(operations < 50, "{operations} operations for 100 edits");
+
+    bench.settle();
+    assert!(has_acl(&bench, "web.b", "tcp.dst <= 100"));
+}
+
+#[test]
+fn a_paced_service_loses_a_removed_endpoint_at_once() {
+    let mut bench = neighbors();
+    for name in ["second", "third"] {
+        start(&mut bench, "b", name);
+    }
+    let endpoints = |hosts: &[u8]| -> Value {
+        hosts.iter().map(|host| json!({ "addresses": [format!("10.200.0.{host}")] })).collect()
+    };
+    service(&mut bench, 1, 1);
+    let slice = ObjectRef::namespaced(Kind::EndpointSlice, "b", "s1");
+    let metadata = json!({ "labels": { "kubernetes.io/service-name": "s1" } });
+    let body = json!({ "metadata": metadata, "ports": ports(1), "endpoints": endpoints(&[2, 3]) });
+    bench.api.create(&slice, body).unwrap();
+    run_into_debt(&mut bench);
+
+    // A new endpoint waits, unless no other would be left.
+    for (hosts, expected) in [(&[3, 4][..], "10.200.0.3:10000"), (&[4], "10.200.0.4:10000")] {
+        bench.api.edit(&slice, json!({ "endpoints": endpoints(hosts) }));
+        bench.later(0);
+        assert_eq!(vips(&bench).concat(), expected);
+    }
+}
