@@ -305,3 +305,69 @@ async fn redirects_and_reused_connections_lead_to_no_other_pod() {
     until(&machine, "the deletion", async || !answers(&machine, 80, &get("/login", ""), "newer")).await;
     assert!(!answers(&machine, 80, &get("/login", ""), "older"));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn without_a_known_kubelet_only_declared_requests_and_their_redirects_pass() {
+    let machine = TestNode::boot().await;
+    let _daemon = machine.start_daemon_with(&["--enable-tproxy"]);
+    machine.wait_ready().await;
+    let probes = json!({
+        "readinessProbe": http(80, "/ready"), "livenessProbe": http(80, "/to//login"), "startupProbe": http(80, "/a b#c"),
+    });
+    let (add, inside) = create(&machine, 1, probes);
+    machine.add(&add).await;
+    let received = serve(&inside, 80, "page");
+    until(&machine, "the probe", async || answers(&machine, 80, &get("/ready", ""), "page")).await;
+
+    received.lock().unwrap().clear();
+    let redirected = get("/login", "Referer: http://10.77.0.9/to//login\r\n");
+    for request in [
+        get("/secret", ""),
+        get("/ready?secret", ""),
+        get("/secret/../ready", ""),
+        get("/ready", "X-Forwarded-For: 192.0.2.1\r\n"),
+        get("/ready", "") + &get("/secret", ""),
+        "POST /ready HTTP/1.1\r\n\r\n".into(),
+        redirected.clone(),
+        TLS.into(),
+        GRPC.into(),
+    ] {
+        assert!(!answers(&machine, 80, &request, "page"), "{request:?}");
+    }
+    assert_eq!(*received.lock().unwrap(), "");
+
+    assert!(answers(&machine, 80, &get("/a%20b", ""), "page"));
+    assert!(answers(&machine, 80, &get("/to//login", ""), " 302 "));
+    assert!(answers(&machine, 80, &redirected, "page"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_process_that_serves_the_kubelets_port_is_relayed() {
+    let machine = TestNode::boot().await;
+    let node = &machine.namespace;
+    let status = json!({"status": {"daemonEndpoints": {"kubeletEndpoint": {"Port": 10255}}}});
+    machine.api.edit("nodes", "", "n1", &status);
+    let listen = |address: &'static str| node.run(move || TcpListener::bind(address).unwrap()).unwrap();
+    let _daemon = machine.start_daemon_with(&["--enable-tproxy"]);
+    machine.wait_ready().await;
+    let (add, inside) = create(&machine, 1, json!({"readinessProbe": http(80, "/ready")}));
+    machine.add(&add).await;
+    serve(&inside, 80, "page");
+
+    let curl = |host: &str| {
+        sh(node, &format!("curl -sg --noproxy '*' -m 1 -w '%{{http_code}}' {host}/ready || true"))
+    };
+    let probe = get("/ready", "Added-By-A-Later-Kubelet: 1\r\n");
+    // The second listener is that of a restarted kubelet.
+    for address in ["[::]:10255", "127.0.0.1:10255"] {
+        until(&machine, "an unidentified probe", async || curl(ADDRESSES[0]).ends_with("200")).await;
+        let _kubelet = listen(address);
+
+        for (ip, host) in ADDRESSES.into_iter().zip(["10.77.0.9", "[fd77::9]"]) {
+            let is_answered = || ask(node, ip, 80, &probe).is_ok_and(|answer| answer.ends_with("page"));
+            until(&machine, "the kubelet's probe", async || is_answered()).await;
+            assert_eq!(curl(host), "000");
+        }
+        assert!(!answers(&machine, 80, &get("/secret", ""), "page"));
+    }
+}

@@ -366,7 +366,10 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
     tasks.keep("host network loop", host_loop.run_with(rerouted, clients, api_path, cancel.clone()));
     let ports = portloop::keep_ports(plugger.clone(), flags.clone(), changes.subscribe(), cancel.clone());
     tasks.keep("port settings loop", ports);
-    tasks.keep("probe proxy", probes::run(plugger.clone(), flags.clone(), cancel.clone()));
+    tasks.keep(
+        "probe proxy",
+        probes::run_with(plugger.clone(), flags.clone(), Some(kube.clone()), cancel.clone()),
+    );
     if flags.prepare_ports {
         tasks.keep("port preparation loop", plug::prepared::run(plugger.clone(), cancel.clone()));
     }

@@ -69,6 +69,12 @@ fn probes_reach_the_right_pod_in_vpcs_with_the_same_addresses(cluster: &Cluster)
         Ok(events.iter().any(|event| api::text(event, "/message").contains(text)))
     };
     ready(&["blue", "equal-red", "open", "red"])?;
+    // An Ingress controller on the host network runs as root too, and may dial another tenant's pod at this address.
+    let url = if family == lab::plan::Family::Ipv6 { "[fd00:10:140::10]" } else { "10.140.0.10" };
+    let script = format!("curl -sg --noproxy '*' -m 2 -w '%{{http_code}}' {url}:8080/red || true");
+    let status = cluster.sh(&lab.node("n2")?, &script)?;
+    ensure!(status.trim() == "000", "a process on the node got {status:?} through the probe proxy");
+
     // These are newer than the pods whose addresses they have. The probe of `hook` is the hook of `open`.
     namespace.apply(&[
         pod("equal-blue", "probe-blue", 11, get("/all")),

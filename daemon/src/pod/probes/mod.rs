@@ -3,6 +3,8 @@
 //! [`proxy`] repeats the kubelet's connections from inside the pod's network namespace, so they never enter OVN. This
 //! file reports the probes that cannot work, and refuses pods whose probes could harm another pod.
 
+mod declared;
+mod kubelet;
 mod overlap;
 mod proxy;
 mod request;
@@ -14,6 +16,7 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
+use self::kubelet::Kubelet;
 use self::targets::Targets;
 use crate::base::flags::Flags;
 use crate::kube::{EventType, ObjectRef, PodView};
@@ -25,14 +28,31 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs the proxy, if it is enabled, and records warnings until cancelled.
 pub async fn run(plugger: Arc<Plugger>, flags: Arc<Flags>, cancel: CancellationToken) {
+    run_with(plugger, flags, None, cancel).await;
+}
+
+/// Like [`run`]. Only with a client can the proxy identify the kubelet.
+pub(crate) async fn run_with(
+    plugger: Arc<Plugger>,
+    flags: Arc<Flags>,
+    client: Option<kube::Client>,
+    cancel: CancellationToken,
+) {
     let targets = Targets::new(&plugger, &flags);
+    let kubelet = Kubelet::default();
+    let follow_port = async {
+        if let Some(client) = client.filter(|_| flags.enable_tproxy) {
+            kubelet.follow_port(client, &plugger.node).await;
+        }
+    };
+
     let serve = async {
         if !flags.enable_tproxy {
             return;
         }
         let mut logged = None;
         loop {
-            let Err(error) = proxy::serve(&targets).await;
+            let Err(error) = proxy::serve(&targets, &kubelet).await;
             let error = Some(format!("{error:#}"));
             if error != logged {
                 tracing::error!(error, "the probe proxy failed, so probes in custom VPCs fail; retrying");
@@ -41,7 +61,7 @@ pub async fn run(plugger: Arc<Plugger>, flags: Arc<Flags>, cancel: CancellationT
             tokio::time::sleep(PAUSE).await;
         }
     };
-    cancel.run_until_cancelled(async { tokio::join!(serve, warn(&plugger, &targets)) }).await;
+    cancel.run_until_cancelled(async { tokio::join!(follow_port, serve, warn(&plugger, &targets)) }).await;
 }
 
 /// Refuses a new interface if the kubelet's requests for its pod could act on a pod that is already attached.

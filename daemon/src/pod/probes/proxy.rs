@@ -18,6 +18,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 
+use super::declared::Declared;
+use super::kubelet::{Caller, Kubelet};
 use super::request::{self, Next};
 use super::targets::{Target, Targets, is_doubtful_hook, owner, recipient};
 use crate::gateway::probes::{PORT, PROXY, REFUSE};
@@ -36,8 +38,16 @@ const MAX_BYTES: u64 = 1 << 20;
 const UNAVAILABLE: &[u8] =
     b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
 
+/// What all connections share.
+struct Proxy<'a> {
+    targets: &'a Targets<'a>,
+    kubelet: &'a Kubelet,
+    declared: Declared,
+    slots: Slots,
+}
+
 /// Serves until a socket fails.
-pub(super) async fn serve(targets: &Targets<'_>) -> anyhow::Result<Infallible> {
+pub(super) async fn serve(targets: &Targets<'_>, kubelet: &Kubelet) -> anyhow::Result<Infallible> {
     let mut listeners = Vec::new();
     for ip in [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()] {
         match TcpListener::bind((ip, PORT)).await {
@@ -48,17 +58,19 @@ pub(super) async fn serve(targets: &Targets<'_>) -> anyhow::Result<Infallible> {
         }
     }
     let queue = Queue::bind(PORT).await.with_context(|| format!("bind netfilter queue {PORT}"))?;
-    let slots = &Slots::per_client(OPEN_PER_NAMESPACE);
+
+    let slots = Slots::per_client(OPEN_PER_NAMESPACE);
+    let proxy = &Proxy { targets, kubelet, declared: Declared::default(), slots };
     let (mut verdicts, mut relays) = (FuturesUnordered::new(), FuturesUnordered::new());
     loop {
         tokio::select! {
             packet = queue.next() => {
                 let (id, packet) = packet.context("read the netfilter queue")?;
-                verdicts.push(async move { (id, mark(targets, slots, &packet).await) });
+                verdicts.push(async move { (id, mark(proxy, &packet).await) });
             }
             Some((id, mark)) = verdicts.next() => queue.accept(id, mark).context("send a verdict")?,
             (accepted, ..) = select_all(listeners.iter().map(|listener| Box::pin(listener.accept()))) => {
-                relays.push(relay(targets, slots, accepted.context("accept a connection")?.0));
+                relays.push(relay(proxy, accepted.context("accept a connection")?.0));
             }
             Some(relayed) = relays.next() => {
                 if let Err(error) = relayed {
@@ -70,22 +82,20 @@ pub(super) async fn serve(targets: &Targets<'_>) -> anyhow::Result<Infallible> {
 }
 
 /// The mark for a SYN. One that is no probe gets none, and follows the node's routes.
-async fn mark(targets: &Targets<'_>, slots: &Slots, packet: &[u8]) -> Option<u32> {
-    let to = request::destination(packet)?;
-    let oldest = targets.at(to.ip()).into_iter().find(|pod| pod.probes(to.port()).next().is_some())?;
-    let open =
-        !oldest.expects(to.port(), &ProbeRequest::Tcp) || connect(targets, slots, &oldest, to).await.is_ok();
+async fn mark(proxy: &Proxy<'_>, packet: &[u8]) -> Option<u32> {
+    let [from, to] = request::ends(packet)?;
+    let oldest = proxy.targets.at(to.ip()).into_iter().find(|pod| pod.probes(to.port()).next().is_some())?;
+    if proxy.kubelet.caller(from, to).await == Caller::Other {
+        return None;
+    }
+
+    let open = !oldest.expects(to.port(), &ProbeRequest::Tcp) || connect(proxy, &oldest, to).await.is_ok();
     Some(if open { PROXY } else { REFUSE })
 }
 
 /// Connects to a pod from inside its network namespace.
-async fn connect(
-    targets: &Targets<'_>,
-    slots: &Slots,
-    pod: &Target,
-    to: SocketAddr,
-) -> io::Result<(TcpStream, Slot)> {
-    let Some(slot) = slots.try_acquire(&pod.pod.namespace) else {
+async fn connect(proxy: &Proxy<'_>, pod: &Target, to: SocketAddr) -> io::Result<(TcpStream, Slot)> {
+    let Some(slot) = proxy.slots.try_acquire(&pod.pod.namespace) else {
         let namespace = &pod.pod.namespace;
         tracing::warn!(
             namespace,
@@ -93,14 +103,15 @@ async fn connect(
         );
         return Err(io::ErrorKind::QuotaExceeded.into());
     };
-    let namespace = targets.namespace(pod).ok_or_else(|| io::Error::other("the pod's sandbox is gone"))?;
+    let namespace =
+        proxy.targets.namespace(pod).ok_or_else(|| io::Error::other("the pod's sandbox is gone"))?;
     let open = if to.is_ipv4() { TcpSocket::new_v4 } else { TcpSocket::new_v6 };
     let stream = timeout(CONNECT, namespace.run_async(open).await??.connect(to)).await??;
     Ok((stream, slot))
 }
 
 /// Passes a connection on to the pod that expects its request.
-async fn relay(targets: &Targets<'_>, slots: &Slots, mut kubelet: TcpStream) -> io::Result<()> {
+async fn relay(proxy: &Proxy<'_>, mut kubelet: TcpStream) -> io::Result<()> {
     let socket = SockRef::from(&kubelet);
     let to =
         if kubelet.local_addr()?.is_ipv4() { socket.original_dst_v4() } else { socket.original_dst_v6() };
@@ -110,18 +121,23 @@ async fn relay(targets: &Targets<'_>, slots: &Slots, mut kubelet: TcpStream) -> 
     if head.is_empty() {
         return Ok(());
     }
-    let (pods, request, port) = (targets.at(to.ip()), request::parse(&head), to.port());
-    let pod = match &request {
-        _ if !targets.is_shared(to.ip()) => owner(&pods, port),
-        Some(request) => recipient(&pods, port, request),
-        None => None,
-    };
-    let pod = pod.ok_or_else(|| io::Error::other(format!("no pod expects this request at {to}")))?;
-    if request.as_ref().is_some_and(|request| is_doubtful_hook(&pods, pod, port, request)) {
+
+    // A process can mark its own SYN, so the caller is checked again.
+    let caller = proxy.kubelet.caller(kubelet.peer_addr()?, to).await;
+    let unexpected = || io::Error::other(format!("no pod expects this request at {to}"));
+    let request = request::parse(&head).filter(|_| caller != Caller::Other).ok_or_else(unexpected)?;
+
+    let pods = proxy.targets.at(to.ip());
+    let port = to.port();
+    let pod =
+        if proxy.targets.is_shared(to.ip()) { recipient(&pods, port, &request) } else { owner(&pods, port) };
+    let pod = pod.filter(|pod| proxy.declared.admits(pod, to, &request, caller)).ok_or_else(unexpected)?;
+    if is_doubtful_hook(&pods, pod, port, &request) {
         return kubelet.write_all(UNAVAILABLE).await;
     }
-    let is_http = matches!(request, Some(ProbeRequest::Http { .. }));
-    let (mut stream, _slot) = connect(targets, slots, pod, to).await?;
+
+    let is_http = matches!(request, ProbeRequest::Http { .. });
+    let (mut stream, _slot) = connect(proxy, pod, to).await?;
     stream.write_all(&head).await?;
     let (from_kubelet, mut to_kubelet) = kubelet.split();
     let (from_pod, mut to_pod) = stream.split();
@@ -139,10 +155,16 @@ async fn relay(targets: &Targets<'_>, slots: &Slots, mut kubelet: TcpStream) -> 
         Ok(())
     };
     let back = async {
-        if is_http && pods.len() > 1 {
+        if let ProbeRequest::Http { path, .. } = &request {
             let response = request::read_head(&mut from_pod).await?;
-            if leads_to_another(&pods, pod, request::next(&response, to)) {
+            let next = request::next(&response, to);
+            if leads_to_another(&pods, pod, next) {
                 return to_kubelet.write_all(UNAVAILABLE).await;
+            }
+            if next != Next::Nothing
+                && let Some(location) = request::location(&String::from_utf8_lossy(&response))
+            {
+                proxy.declared.add_redirect(pod, to, path, location);
             }
             to_kubelet.write_all(&response).await?;
         }

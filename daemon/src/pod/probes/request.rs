@@ -12,14 +12,18 @@ const HEAD: usize = 1 << 16;
 /// The first byte of a TLS handshake record.
 const TLS: u8 = 0x16;
 
-/// The destination of a TCP packet without IPv6 extension headers.
-pub(super) fn destination(packet: &[u8]) -> Option<SocketAddr> {
+/// The source and the destination of a TCP packet without IPv6 extension headers.
+pub(super) fn ends(packet: &[u8]) -> Option<[SocketAddr; 2]> {
+    let v4 = |at: usize| Some(IpAddr::from(*packet.get(at..)?.first_chunk::<4>()?));
+    let v6 = |at: usize| Some(IpAddr::from(*packet.get(at..)?.first_chunk::<16>()?));
+    let port = |at: usize| Some(u16::from_be_bytes(*packet.get(at..)?.first_chunk()?));
+
     let first = packet.first()?;
-    let (ip, header) = match first >> 4 {
-        4 => (IpAddr::from(*packet.get(16..)?.first_chunk::<4>()?), usize::from(first & 0xf) * 4),
-        _ => (IpAddr::from(*packet.get(24..)?.first_chunk::<16>()?), 40),
+    let (from, to, header) = match first >> 4 {
+        4 => (v4(12)?, v4(16)?, usize::from(first & 0xf) * 4),
+        _ => (v6(8)?, v6(24)?, 40),
     };
-    Some(SocketAddr::new(ip, u16::from_be_bytes(*packet.get(header + 2..)?.first_chunk()?)))
+    Some([SocketAddr::new(from, port(header)?), SocketAddr::new(to, port(header + 2)?)])
 }
 
 /// Reads at least up to the end of an HTTP head, the start of a TLS handshake, or the end of the stream.
@@ -49,7 +53,10 @@ pub(super) fn parse(head: &[u8]) -> Option<ProbeRequest> {
     }
     let mut lines = std::str::from_utf8(head).ok()?.lines();
     let (path, _) = lines.next()?.strip_prefix("GET ")?.split_once(' ')?;
-    Some(ProbeRequest::http(path, lines.filter_map(|line| line.split_once(':'))))
+    let headers = lines.by_ref().take_while(|line| !line.is_empty()).filter_map(|line| line.split_once(':'));
+    let request = ProbeRequest::http(path, headers);
+    // More text would be a body or a second request.
+    lines.next().is_none().then_some(request)
 }
 
 /// What the kubelet sends to a pod's address after a response.
@@ -74,10 +81,16 @@ pub(super) fn next(head: &[u8], from: SocketAddr) -> Next {
     }
 }
 
-fn redirect(head: &str, from: SocketAddr) -> Option<Next> {
+/// The `Location` header of a response.
+pub(super) fn location(head: &str) -> Option<&str> {
     // The last line may be incomplete.
-    let mut headers = head.rsplit_once('\n')?.0.lines().filter_map(|line| line.split_once(':'));
-    let location = headers.find(|(name, _)| name.eq_ignore_ascii_case("location"))?.1.trim();
+    let lines = head.rsplit_once('\n')?.0.lines().take_while(|line| !line.is_empty());
+    let mut headers = lines.filter_map(|line| line.split_once(':'));
+    Some(headers.find(|(name, _)| name.eq_ignore_ascii_case("location"))?.1.trim())
+}
+
+fn redirect(head: &str, from: SocketAddr) -> Option<Next> {
+    let location = location(head)?;
     // A header can continue on an indented line.
     if head.lines().take_while(|line| !line.is_empty()).any(|line| line.starts_with([' ', '\t'])) {
         return None;
