@@ -1,5 +1,6 @@
 //! The logging setup of all of Weir's programs. Each chooses a format, a filter and a destination.
 
+use tracing_subscriber::filter::ParseError;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
@@ -25,6 +26,26 @@ pub enum Format {
     Json,
     /// The same, and the current span as `span`.
     JsonWithSpan,
+}
+
+/// Parses a user's filter, with the usual other names of levels. Errors are logged unless it turns them `off`, because
+/// an unknown word counts as a target and would otherwise select nothing.
+///
+/// # Errors
+/// If a directive is malformed.
+pub fn parse_filter(text: &str) -> Result<Filter, ParseError> {
+    let mut directives = vec!["error".to_owned()];
+    for directive in text.split(',').map(str::trim) {
+        let (target, level) = directive.split_at(directive.rfind('=').map_or(0, |at| at + 1));
+        let level = match &*level.to_ascii_lowercase() {
+            "warning" => "warn",
+            "verbose" => "debug",
+            "fatal" | "critical" => "error",
+            _ => level,
+        };
+        directives.push(format!("{target}{level}"));
+    }
+    Filter::try_new(directives.join(","))
 }
 
 /// Starts logging for the whole process, including libraries that use the `log` crate.
@@ -87,6 +108,29 @@ mod tests {
         let line = |format| logged(format, |_| tracing::info_span!("pass").in_scope(|| tracing::info!("x")));
         assert!(line(Format::JsonWithSpan).contains(r#""span":"#));
         assert!(!line(Format::Json).contains(r#""span":"#));
+    }
+
+    #[test]
+    fn only_off_silences_errors() {
+        for (filter, expected) in [
+            ("warning", "e w"),
+            (" WARNING ", "e w"),
+            ("verbose", "e w i d"),
+            ("info, weir=Warning", "e w"),
+            ("weir", "e w i d"),
+            ("other=debug", "e"),
+            ("inof", "e"),
+            ("off", ""),
+        ] {
+            let text = logged(Format::Message, |handle| {
+                handle.reload(parse_filter(filter).unwrap()).unwrap();
+                tracing::error!(target: "weir", "e");
+                tracing::warn!(target: "weir", "w");
+                tracing::info!(target: "weir", "i");
+                tracing::debug!(target: "weir", "d");
+            });
+            assert_eq!(text.trim().replace('\n', " "), expected, "{filter}");
+        }
     }
 
     #[test]

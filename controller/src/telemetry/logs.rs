@@ -21,7 +21,7 @@ pub enum Format {
 /// If the filter is invalid or logging has already started.
 pub fn start(format: Format, filter: Option<&str>, verbosity: u64) -> Result<(), String> {
     let filter = match filter {
-        Some(text) => Filter::try_new(text).map_err(|error| {
+        Some(text) => logging::parse_filter(text).map_err(|error| {
             format!(
                 "WEIR_LOG: invalid filter `{text}` ({error}); example: info,controller::kube::watch=debug"
             )

@@ -43,7 +43,7 @@ fn parse_switch(text: &str) -> Result<bool, String> {
 }
 
 fn parse_filter(text: &str) -> Result<String, String> {
-    logging::Filter::try_new(text).map(|_| text.into()).map_err(|error| error.to_string())
+    logging::parse_filter(text).map(|_| text.into()).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ static SWITCH: OnceLock<Switch> = OnceLock::new();
 /// The filter selected by the environment or the flags.
 fn default_filter(flags: &Flags) -> String {
     let from_environment = std::env::var("WEIR_LOG").or_else(|_| std::env::var("RUST_LOG"));
-    if let Some(text) = from_environment.ok().filter(|text| Filter::try_new(text).is_ok()) {
+    if let Some(text) = from_environment.ok().filter(|text| logging::parse_filter(text).is_ok()) {
         return text;
     }
     runtime::logs::verbosity_filter("daemon", flags.klog.verbosity.into())
@@ -51,7 +51,7 @@ pub fn start_with(flags: &Flags, options: &Options) {
 
 fn install(flags: &Flags, options: &Options) {
     let default = options.log_filter.clone().unwrap_or_else(|| default_filter(flags));
-    let filter = Filter::try_new(&default).unwrap_or_else(|_| Filter::new("info"));
+    let filter = logging::parse_filter(&default).unwrap_or_else(|_| Filter::new("info"));
     let json = options.log_format.clone().or_else(|| std::env::var("WEIR_LOG_FORMAT").ok()).as_deref()
         == Some("json");
     let format = if json { Format::JsonWithSpan } else { Format::Text };
@@ -76,7 +76,7 @@ pub fn filter() -> String {
 pub fn set_filter(text: &str) -> Result<String, String> {
     let Some(switch) = SWITCH.get() else { return Err("logging has not been started".into()) };
     let text = if text.is_empty() { switch.default.as_str() } else { text };
-    let filter = Filter::try_new(text)
+    let filter = logging::parse_filter(text)
         .map_err(|error| format!("invalid filter {text:?} ({error}); example: info,daemon=debug"))?;
     switch.handle.reload(filter).map_err(|error| error.to_string())?;
     text.clone_into(&mut switch.current.lock().unwrap_or_else(PoisonError::into_inner));
