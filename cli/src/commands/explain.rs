@@ -72,7 +72,7 @@ impl Subject {
         let built_in =
             BUILT_IN.iter().find(|(short, kind, plural, _)| [short, kind, plural].contains(&&&*word));
         let custom = crds::KINDS.iter().find(|it| {
-            [it.singular, it.plural].contains(&&*word)
+            [it.singular, it.plural, &it.plural.replace('-', "")].contains(&&*word)
                 || it.kind.eq_ignore_ascii_case(&word)
                 || it.short_names.contains(&&*word)
         });

@@ -138,9 +138,14 @@ impl Definition {
             "plural": info.plural,
             "singular": info.singular,
         });
-        if !info.short_names.is_empty() {
-            names["shortNames"] = info.short_names.into();
+        // kubectl derives the singular without hyphens from the kind.
+        let unhyphenated = info.plural.replace('-', "");
+        let mut short_names = info.short_names.to_vec();
+        short_names.extend((unhyphenated != info.plural).then_some(&*unhyphenated));
+        if !short_names.is_empty() {
+            names["shortNames"] = short_names.into();
         }
+
         json!({
             "apiVersion": "apiextensions.k8s.io/v1",
             "kind": "CustomResourceDefinition",

@@ -9,6 +9,8 @@ spec:
     kind: BgpConf
     listKind: BgpConfList
     plural: bgp-confs
+    shortNames:
+    - bgpconfs
     singular: bgp-conf
   scope: Cluster
   versions:

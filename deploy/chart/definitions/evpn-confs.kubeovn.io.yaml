@@ -9,6 +9,8 @@ spec:
     kind: EvpnConf
     listKind: EvpnConfList
     plural: evpn-confs
+    shortNames:
+    - evpnconfs
     singular: evpn-conf
   scope: Cluster
   versions:

@@ -11,6 +11,7 @@ spec:
     plural: host-firewalls
     shortNames:
     - hfw
+    - hostfirewalls
     singular: host-firewall
   scope: Cluster
   versions:

@@ -11,6 +11,7 @@ spec:
     plural: iptables-dnat-rules
     shortNames:
     - dnat
+    - iptablesdnatrules
     singular: iptables-dnat-rule
   scope: Cluster
   versions:

@@ -11,6 +11,7 @@ spec:
     plural: iptables-eips
     shortNames:
     - eip
+    - iptableseips
     singular: iptables-eip
   scope: Cluster
   versions:

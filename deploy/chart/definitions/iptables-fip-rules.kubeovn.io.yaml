@@ -11,6 +11,7 @@ spec:
     plural: iptables-fip-rules
     shortNames:
     - fip
+    - iptablesfiprules
     singular: iptables-fip-rule
   scope: Cluster
   versions:

@@ -11,6 +11,7 @@ spec:
     plural: iptables-snat-rules
     shortNames:
     - snat
+    - iptablessnatrules
     singular: iptables-snat-rule
   scope: Cluster
   versions:

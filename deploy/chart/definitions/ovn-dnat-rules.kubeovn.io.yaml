@@ -11,6 +11,7 @@ spec:
     plural: ovn-dnat-rules
     shortNames:
     - odnat
+    - ovndnatrules
     singular: ovn-dnat-rule
   scope: Cluster
   versions:

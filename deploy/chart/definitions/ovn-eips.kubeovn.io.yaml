@@ -11,6 +11,7 @@ spec:
     plural: ovn-eips
     shortNames:
     - oeip
+    - ovneips
     singular: ovn-eip
   scope: Cluster
   versions:

@@ -11,6 +11,7 @@ spec:
     plural: ovn-fips
     shortNames:
     - ofip
+    - ovnfips
     singular: ovn-fip
   scope: Cluster
   versions:

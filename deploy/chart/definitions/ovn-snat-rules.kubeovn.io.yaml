@@ -11,6 +11,7 @@ spec:
     plural: ovn-snat-rules
     shortNames:
     - osnat
+    - ovnsnatrules
     singular: ovn-snat-rule
   scope: Cluster
   versions:

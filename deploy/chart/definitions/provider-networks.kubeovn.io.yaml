@@ -11,6 +11,7 @@ spec:
     plural: provider-networks
     shortNames:
     - pn
+    - providernetworks
     singular: provider-network
   scope: Cluster
   versions:

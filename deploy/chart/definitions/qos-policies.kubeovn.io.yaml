@@ -11,6 +11,7 @@ spec:
     plural: qos-policies
     shortNames:
     - qos
+    - qospolicies
     singular: qos-policy
   scope: Cluster
   versions:

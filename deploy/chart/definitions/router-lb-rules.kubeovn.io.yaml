@@ -11,6 +11,7 @@ spec:
     plural: router-lb-rules
     shortNames:
     - rlr
+    - routerlbrules
     singular: router-lb-rule
   scope: Cluster
   versions:

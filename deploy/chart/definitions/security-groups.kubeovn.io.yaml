@@ -11,6 +11,7 @@ spec:
     plural: security-groups
     shortNames:
     - sg
+    - securitygroups
     singular: security-group
   scope: Cluster
   versions:

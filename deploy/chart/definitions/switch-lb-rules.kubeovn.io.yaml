@@ -11,6 +11,7 @@ spec:
     plural: switch-lb-rules
     shortNames:
     - slr
+    - switchlbrules
     singular: switch-lb-rule
   scope: Cluster
   versions:

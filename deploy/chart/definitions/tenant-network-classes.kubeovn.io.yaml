@@ -11,6 +11,7 @@ spec:
     plural: tenant-network-classes
     shortNames:
     - tnetclass
+    - tenantnetworkclasses
     singular: tenant-network-class
   scope: Cluster
   versions:

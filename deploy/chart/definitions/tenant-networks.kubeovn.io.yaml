@@ -11,6 +11,7 @@ spec:
     plural: tenant-networks
     shortNames:
     - tnet
+    - tenantnetworks
     singular: tenant-network
   scope: Namespaced
   versions:

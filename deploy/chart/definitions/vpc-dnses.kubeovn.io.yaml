@@ -11,6 +11,7 @@ spec:
     plural: vpc-dnses
     shortNames:
     - vpc-dns
+    - vpcdnses
     singular: vpc-dns
   scope: Cluster
   versions:

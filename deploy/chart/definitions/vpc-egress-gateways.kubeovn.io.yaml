@@ -12,6 +12,7 @@ spec:
     shortNames:
     - vpc-egress-gw
     - veg
+    - vpcegressgateways
     singular: vpc-egress-gateway
   scope: Namespaced
   versions:

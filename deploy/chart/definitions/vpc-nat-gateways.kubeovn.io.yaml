@@ -11,6 +11,7 @@ spec:
     plural: vpc-nat-gateways
     shortNames:
     - vpc-nat-gw
+    - vpcnatgateways
     singular: vpc-nat-gateway
   scope: Cluster
   versions:

@@ -273,6 +273,7 @@ fn printer_columns(#[case] kind: &str, #[case] expected: &str) {
 #[case("IPPool", "ippools", &["ippool"], true)]
 #[case("Vpc", "vpcs", &["vpc"], true)]
 #[case("Vip", "vips", &["vip"], false)]
+#[case("TenantNetworkClass", "tenant-network-classes", &["tnetclass", "tenantnetworkclasses"], true)]
 fn names_and_status_subresources(
     #[case] kind: &str,
     #[case] plural: &str,
