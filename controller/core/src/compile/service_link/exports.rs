@@ -102,19 +102,6 @@ impl<'a> Export<'a> {
         )
     }
 
-    /// The addresses of its pods, and of former ones that still exist. `room` is how many more of those the link keeps.
-    fn connected(&self, link: &Link<'_>, room: &mut usize) -> BTreeSet<IpAddr> {
-        let present: BTreeSet<IpAddr> = self.backends.iter().map(|backend| backend.endpoint.ip).collect();
-        let Some(earlier) = link.history.endpoints.get(self.name) else { return present };
-
-        let exists =
-            |ip: &IpAddr| link.subnets.iter().any(|(subnet, _)| link.view.holder(subnet, *ip).is_some());
-        let former: BTreeSet<IpAddr> =
-            earlier.difference(&present).copied().filter(exists).take(*room).collect();
-        *room -= former.len();
-        &present | &former
-    }
-
     /// Whether the default VPC may serve the ClusterIPs itself: with its own pods, or to reject connections.
     fn is_served_by_default_vpc(&self, link: &Link<'_>) -> bool {
         let view = link.view;
@@ -217,9 +204,8 @@ pub(super) fn serve<'a>(
     let mut numbers = ports::assign(admitted.iter().flat_map(Export::service_keys), ports::OF_SERVICES);
     numbers.extend(ports::assign(admitted.iter().flat_map(Export::pod_keys), ports::OF_PODS));
 
-    let mut room = MOST_FORMER_ENDPOINTS;
+    exports.backends = connected(link, &admitted);
     for export in &admitted {
-        exports.backends.insert(export.name.into(), export.connected(link, &mut room));
         exports.ports.extend(export.serve_cluster_ips(link, &numbers, facts));
         let pods = export.serve_pods(link, &numbers, facts);
         if let Err(problem) = listing::generate(link, export.service, &pods, generated, facts) {
@@ -227,6 +213,31 @@ pub(super) fn serve<'a>(
         }
     }
     exports
+}
+
+/// By Service, the addresses of its pods, and of former ones that still exist.
+fn connected(link: &Link<'_>, exports: &[Export<'_>]) -> BTreeMap<String, BTreeSet<IpAddr>> {
+    let present = |export: &Export<'_>| export.backends.iter().map(|backend| backend.endpoint.ip).collect();
+    let mut connected: BTreeMap<String, BTreeSet<IpAddr>> =
+        exports.iter().map(|export| (export.name.into(), present(export))).collect();
+
+    // The link's filter sees only addresses. A removed export must not live on through another's former endpoints.
+    let history = &link.history.endpoints;
+    let removed = history.iter().filter(|(name, _)| !connected.contains_key(*name));
+    let revoked: BTreeSet<&IpAddr> = removed.flat_map(|(_, addresses)| addresses).collect();
+    let stays = |ip: &IpAddr| {
+        !revoked.contains(ip)
+            && link.subnets.iter().any(|(subnet, _)| link.view.holder(subnet, *ip).is_some())
+    };
+
+    let mut room = MOST_FORMER_ENDPOINTS;
+    for (name, addresses) in &mut connected {
+        let Some(earlier) = history.get(name) else { continue };
+        let former: Vec<IpAddr> = earlier.difference(addresses).copied().filter(stays).take(room).collect();
+        room -= former.len();
+        addresses.extend(former);
+    }
+    connected
 }
 
 /// The Services that can be exported, in the order of the list, until the limits are reached.
