@@ -110,13 +110,16 @@ impl Rig {
             let prints = objects.iter().map(|it| fingerprint(&decoder.metadata(&it.to_string()).unwrap()));
             seen["checksum"] == format!("{:016x}", prints.fold(0, u64::wrapping_add))
         };
-        eventually("the controller has applied every object", async || {
-            let core = &controller.call("status", json!([])).await["core"];
+
+        let mut core = Value::Null;
+        let is_settled = async || {
+            core = controller.call("status", json!([])).await["core"].take();
             core["writing"] == true
                 && core["quiet"] == true
                 && core["checksums"].as_array().unwrap().iter().all(is_current)
-        })
-        .await;
+        };
+        let settled = WAIT.within(TIMEOUT).until(is_settled).await;
+        assert!(settled, "the controller has not applied every object: {core}");
     }
 
     pub fn holder(&self) -> String {

@@ -15,6 +15,15 @@ pub struct Ovn<'a> {
 
 impl Drop for Ovn<'_> {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            let log = std::fs::read_to_string(self.southbound.directory().join("northd.log"));
+            eprintln!(
+                "--- log of northd, with the exit status {:?}\n{}",
+                self.northd.try_wait(),
+                log.unwrap_or_default()
+            );
+        }
+
         let _ = self.northd.kill();
         let _ = self.northd.wait();
     }
