@@ -147,3 +147,22 @@ async fn a_router_answers_for_an_ip_until_its_last_load_balancer_leaves_it() {
     assert!(!answers("192.0.2.10"));
     assert!(answers("192.0.2.11"));
 }
+
+/// Debian's northd 26.03.1 aborts here; the patch `recompute-for-deleted-routers` corrects it.
+#[tokio::test(flavor = "multi_thread")]
+async fn northd_survives_the_deletion_of_a_router_that_has_just_lost_its_ports() {
+    let rig = Rig::new().await;
+    let ovn = Ovn::start(&rig.database);
+    ovn.apply("lr-add old -- lrp-add old uplink 02:00:00:00:00:01 192.0.2.1/24");
+    ovn.apply("lr-add other -- lrp-add other port 02:00:00:00:00:02 192.0.2.2/24");
+
+    ovn.in_one_pass(async {
+        ovn.nbctl(&["lrp-del", "uplink"]);
+        ovn.nbctl(&["lr-del", "old"]);
+    })
+    .await;
+    ovn.sync();
+
+    ovn.apply("lr-policy-add other 100 ip4.dst==198.51.100.1 drop");
+    assert!(ovn.logical_flows("other").contains("198.51.100.1"));
+}
