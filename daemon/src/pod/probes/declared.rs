@@ -4,6 +4,7 @@
 //! process also serves the API's `proxy` subresource.
 
 use std::collections::{HashMap, VecDeque};
+use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -22,7 +23,8 @@ const REDIRECT_LIFETIME: Duration = Duration::from_secs(10);
 const MOST_REDIRECTS: usize = 16;
 
 struct Redirect {
-    url: Url,
+    /// A hash of where it leads, because a pod could fill the memory with long URLs.
+    target: u64,
     seen: Instant,
 }
 
@@ -30,6 +32,7 @@ struct Redirect {
 pub(super) struct Declared {
     /// By pod UID, newest first.
     redirects: Mutex<HashMap<String, VecDeque<Redirect>>>,
+    hasher: RandomState,
 }
 
 impl Declared {
@@ -52,8 +55,12 @@ impl Declared {
 
     /// Records that a pod has answered a request for `path` with this `Location`.
     pub(super) fn add_redirect(&self, pod: &Target, at: SocketAddr, path: &str, location: &str) {
-        let Ok(url) = Url::parse(&format!("http://{at}{path}")).and_then(|base| base.join(location)) else {
-            return;
+        let Some(url) = resolve(at, path, location) else { return };
+        let Some(port) = url.port_or_known_default() else { return };
+        let target = match url.scheme() {
+            "http" => self.target(port, Some(path_of(&url))),
+            "https" => self.target(port, None),
+            _ => return,
         };
 
         let mut all = self.redirects.lock().unwrap_or_else(PoisonError::into_inner);
@@ -61,21 +68,27 @@ impl Declared {
             redirects.front().is_some_and(|newest| newest.seen.elapsed() < REDIRECT_LIFETIME)
         });
         let redirects = all.entry(pod.pod.uid.clone()).or_default();
-        redirects.push_front(Redirect { url, seen: Instant::now() });
+        redirects.push_front(Redirect { target, seen: Instant::now() });
         redirects.truncate(MOST_REDIRECTS);
     }
 
     fn follows_redirect(&self, pod: &Target, port: u16, request: &ProbeRequest) -> bool {
-        let leads_here = |Redirect { url, seen }: &Redirect| {
-            let is_same = match request {
-                ProbeRequest::Http { path, .. } => url.scheme() == "http" && has_path(url, path),
-                other => url.scheme() == "https" && *other == ProbeRequest::Https,
-            };
-            is_same && url.port_or_known_default() == Some(port) && seen.elapsed() < REDIRECT_LIFETIME
+        let target = match request {
+            ProbeRequest::Http { path, .. } => self.target(port, Some(path)),
+            ProbeRequest::Https => self.target(port, None),
+            _ => return false,
         };
+        let leads_here =
+            |redirect: &Redirect| redirect.target == target && redirect.seen.elapsed() < REDIRECT_LIFETIME;
 
         let all = self.redirects.lock().unwrap_or_else(PoisonError::into_inner);
         all.get(&pod.pod.uid).is_some_and(|redirects| redirects.iter().any(leads_here))
+    }
+
+    /// An HTTPS request has no visible path.
+    fn target(&self, port: u16, path: Option<&str>) -> u64 {
+        let path: Option<Vec<u8>> = path.map(|path| percent_decode_str(path).collect());
+        self.hasher.hash_one((port, path))
     }
 }
 
@@ -86,19 +99,22 @@ fn causes(probe: &ProbeRequest, request: &ProbeRequest, to: SocketAddr) -> bool 
     else {
         return probe == request;
     };
-    let is_parsed_from = |text: &str| {
-        Url::parse(&format!("http://{to}"))
-            .and_then(|base| base.join(text))
-            .is_ok_and(|url| has_path(&url, path))
-    };
+    let is_parsed_from =
+        |text: &str| resolve(to, "/", text).is_some_and(|url| is_same_path(path_of(&url), path));
 
     // A declared URL has got a slash in front of its scheme.
     let spellings = [declared, declared.strip_prefix('/').unwrap_or(declared)];
     is_same_path(declared, path) || (!is_literal(probe) && spellings.into_iter().any(is_parsed_from))
 }
 
-fn has_path(url: &Url, path: &str) -> bool {
-    is_same_path(&url[Position::BeforePath..Position::AfterQuery], path)
+/// The URL that a reference means at a path of a pod.
+fn resolve(at: SocketAddr, path: &str, reference: &str) -> Option<Url> {
+    Url::parse(&format!("http://{at}{path}")).ok()?.join(reference).ok()
+}
+
+/// The path and the query.
+fn path_of(url: &Url) -> &str {
+    &url[Position::BeforePath..Position::AfterQuery]
 }
 
 fn is_same_path(first: &str, second: &str) -> bool {
