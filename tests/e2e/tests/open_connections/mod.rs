@@ -142,8 +142,8 @@ impl<'a> Stage<'a> {
     fn edit(&mut self, closed: BTreeSet<Path>) -> Result<BTreeSet<Path>> {
         let cluster = self.cluster;
         let edits = manifest(cluster, &Kind::ALL, &closed);
-        let lossy =
-            self.losses_during(|| api::apply(&cluster.lab, &edits).and_then(|()| cluster.settle_flows()))?;
+        let apply = || api::apply(&cluster.lab, &edits).and_then(|()| cluster.settle_flows());
+        let lossy = self.losses_during(&(&self.closed | &closed), apply)?;
 
         for (path, streams) in &mut self.streams {
             if self.closed.contains(path) && !closed.contains(path) {
@@ -151,11 +151,15 @@ impl<'a> Stage<'a> {
             }
         }
         self.closed = closed;
-        Ok(&lossy - &self.closed)
+        Ok(lossy)
     }
 
-    /// The open paths that lose a datagram during a change.
-    fn losses_during(&mut self, change: impl FnOnce() -> Result<()> + Send) -> Result<BTreeSet<Path>> {
+    /// The paths that lose a datagram during a change, apart from the `closed` ones.
+    fn losses_during(
+        &mut self,
+        closed: &BTreeSet<Path>,
+        change: impl FnOnce() -> Result<()> + Send,
+    ) -> Result<BTreeSet<Path>> {
         self.streams.iter_mut().for_each(|(_, streams)| streams.reset_counts());
         std::thread::scope(|scope| {
             let change = scope.spawn(change);
@@ -165,9 +169,19 @@ impl<'a> Stage<'a> {
             change.join().map_err(|_| anyhow!("the change panicked"))?
         })?;
 
-        (0..WINDOW).try_for_each(|_| self.receive())?;
-        let lossy = self.streams.iter().filter(|(_, streams)| streams.udp.arrived < streams.udp.sent);
-        Ok(lossy.map(|(path, _)| *path).filter(|path| !self.closed.contains(path)).collect())
+        for _ in 0..WINDOW {
+            if self.incomplete().is_subset(closed) {
+                break;
+            }
+            self.receive()?;
+        }
+        Ok(&self.incomplete() - closed)
+    }
+
+    /// The paths on which a datagram is lost or still under way.
+    fn incomplete(&self) -> BTreeSet<Path> {
+        let incomplete = self.streams.iter().filter(|(_, streams)| streams.udp.arrived < streams.udp.sent);
+        incomplete.map(|(path, _)| *path).collect()
     }
 
     /// Sends for a while, and describes each closed path that delivers something and each open one that echoes nothing.
@@ -235,8 +249,9 @@ fn notices_planted_faults(stage: &mut Stage<'_>) -> Result<()> {
     stage.edit([forbidden].into())?;
     stage.expect_rules()?;
 
-    let lossy = stage.losses_during(|| {
+    let lossy = stage.losses_during(&[forbidden].into(), || {
         nbctl("acl-add", &["udp", "drop"])?;
+        // This is the length of the outage.
         std::thread::sleep(5 * INTERVAL);
         nbctl("acl-del", &["udp"])
     })?;
