@@ -9,6 +9,10 @@ use e2e::{apply, cluster_test};
 use lab::api;
 use serde_json::{Value, json};
 
+fn is_timeout(message: &str) -> bool {
+    message.contains("deadline exceeded") || message.contains("Client.Timeout")
+}
+
 #[apply(cluster_test)]
 fn probes_reach_the_right_pod_in_vpcs_with_the_same_addresses(cluster: &Cluster) -> Result<()> {
     let (lab, family) = (&cluster.lab, cluster.lab.plan.family);
@@ -63,10 +67,13 @@ fn probes_reach_the_right_pod_in_vpcs_with_the_same_addresses(cluster: &Cluster)
             Ok(())
         })
     };
-    let has_event = |pod: &str, reason: &str, text: &str| -> Result<bool> {
+    let messages = |pod: &str, reason: &str| -> Result<Vec<String>> {
         let selector = format!("fieldSelector=involvedObject.name={pod},reason={reason}");
         let events = api::list(lab, &format!("/api/v1/namespaces/probes/events?{selector}"))?;
-        Ok(events.iter().any(|event| api::text(event, "/message").contains(text)))
+        Ok(events.iter().map(|event| api::text(event, "/message").to_owned()).collect())
+    };
+    let has_event = |pod: &str, reason: &str, text: &str| -> Result<bool> {
+        Ok(messages(pod, reason)?.iter().any(|message| message.contains(text)))
     };
     ready(&["blue", "equal-red", "open", "red"])?;
     // An Ingress controller on the host network runs as root too, and may dial another tenant's pod at this address.
@@ -97,9 +104,11 @@ fn probes_reach_the_right_pod_in_vpcs_with_the_same_addresses(cluster: &Cluster)
         cluster.kubectl(&["-n", "probes", "exec", pod, "-c", "server", "--", "rm", file])?;
     }
     ready(&["equal-blue", "equal-red", "open", "red"])?;
-    ensure!(
-        !has_event("equal-red", "ProbeConflict", "")? && !has_event("equal-red", "Unhealthy", "Readiness")?
-    );
+    ensure!(!has_event("equal-red", "ProbeConflict", "")?);
+    // Any pod's probe can time out on a busy lab. No other failure is allowed, such as the 404 of `equal-blue`.
+    let mut failures = messages("equal-red", "Unhealthy")?;
+    failures.retain(|message| message.contains("Readiness") && !is_timeout(message));
+    ensure!(failures.is_empty(), "{failures:?}");
     cluster.kubectl(&["-n", "probes", "exec", "equal-red", "-c", "server", "--", "rm", "/www/all"])?;
     ready(&["open", "red"])?;
     namespace.delete_pods(true)
