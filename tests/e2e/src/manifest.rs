@@ -42,6 +42,15 @@ impl<'a> Manifest<'a> {
         Ok(self)
     }
 
+    fn delete(&self) -> Result<()> {
+        let deleted = self.kubectl(&["delete", "--ignore-not-found", "--wait=false", "--output=name"])?;
+        let namespaces: Vec<_> = deleted.lines().filter_map(|line| line.strip_prefix("namespace/")).collect();
+        crate::termination::finish(&self.cluster.lab, &namespaces)?;
+
+        // This waits for the objects with finalizers.
+        self.kubectl(&["delete", "--ignore-not-found", "--timeout=2m"]).map(drop)
+    }
+
     fn kubectl(&self, arguments: &[&str]) -> Result<String> {
         let path = self.file.path().to_str().context("the temporary file's path is not UTF-8")?;
         self.cluster.kubectl(&[arguments, &["--filename", path]].concat())
@@ -51,7 +60,7 @@ impl<'a> Manifest<'a> {
 impl Drop for Manifest<'_> {
     fn drop(&mut self) {
         let _cleaning = crate::evidence::before_cleanup(&self.cluster.lab);
-        if let Err(error) = self.kubectl(&["delete", "--ignore-not-found", "--timeout=2m"]) {
+        if let Err(error) = self.delete() {
             eprintln!("could not remove a manifest's objects: {error:#}");
         }
     }

@@ -88,13 +88,11 @@ impl<'a> Namespace<'a> {
 impl Drop for Namespace<'_> {
     fn drop(&mut self) {
         let _cleaning = crate::evidence::before_cleanup(&self.cluster.lab);
-        let (cluster, name) = (self.cluster, self.name.as_str());
-        // The namespace controller starts after five seconds, and waits as long again if it finds pods.
-        let gone = (|| {
-            cluster.kubectl(&["delete", "namespace", name, "--ignore-not-found", "--wait=false"])?;
-            cluster.kubectl(&["delete", "--raw", &format!("/api/v1/namespaces/{name}/pods")])?;
-            cluster.kubectl(&["wait", "--for=delete", "--timeout=120s", "namespace", name])
-        })();
+        let name = self.name.as_str();
+
+        let deleted =
+            self.cluster.kubectl(&["delete", "namespace", name, "--ignore-not-found", "--wait=false"]);
+        let gone = deleted.and_then(|_| crate::termination::finish(&self.cluster.lab, &[name]));
         if let Err(error) = gone {
             eprintln!("could not remove namespace {name}: {error:#}");
         }
