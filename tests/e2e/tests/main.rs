@@ -59,5 +59,6 @@ mod traffic;
 mod ui;
 mod underlay;
 mod validation;
+mod vips;
 mod vpc_bgp;
 mod webhook;

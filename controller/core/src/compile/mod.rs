@@ -79,6 +79,7 @@ mod tenant_network;
 pub(crate) mod tests;
 pub(crate) mod view;
 pub(crate) mod vip;
+mod vip_egress;
 mod vlan;
 mod vpc;
 mod vpc_dns;
@@ -209,6 +210,7 @@ fn shared(view: &dyn view::View, unit: &SharedUnit) -> Facts {
             service_link::shared::compile(view, namespace, name, &mut facts)
         }
         SharedUnit::Revocation(subnet, direction) => revocation::compile(view, subnet, direction, &mut facts),
+        SharedUnit::VipEgress => vip_egress::compile(view, &mut facts),
         SharedUnit::DenyAll => security_group::deny_all(&mut facts),
         SharedUnit::FloatingIps(vpc) => nat::hairpin(view, vpc, &mut facts),
         SharedUnit::Announce(vpc, subnet) => nat::announcements(vpc, subnet, &mut facts),

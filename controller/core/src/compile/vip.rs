@@ -13,8 +13,8 @@ use ovsdb::Value;
 use serde_json::json;
 
 use super::lookup::lb_rules::has_switch;
-use super::report;
 use super::rows::{self, NO_EFFECT};
+use super::{report, vip_egress};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Keep, Kind, ObjectRef, RowKey, Table};
 use crate::model::projected::{Allocation, AllocationStatus, SubnetView, VipView};
@@ -124,6 +124,9 @@ fn ports(
             .keys("options", [("virtual-ip", &*ip.to_string()), ("virtual-parents", &*parents)])
             .ids(&[("ls", &*allocation.subnet), (MARK, name)])
             .add(facts);
+        if !parents.is_empty() {
+            vip_egress::add(view, subnet, *ip, facts);
+        }
     }
 }
 

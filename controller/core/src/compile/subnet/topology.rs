@@ -119,6 +119,9 @@ pub(super) fn vips(view: &dyn View, name: &Arc<str>, subnet: &SubnetView, usage:
             .column("options", options)
             .ids(&[("ls", name)])
             .add(facts);
+        if !parents.is_empty() {
+            crate::compile::vip_egress::add(view, subnet, ip, facts);
+        }
     }
 }
 

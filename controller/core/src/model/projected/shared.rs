@@ -33,6 +33,8 @@ pub(crate) enum SharedUnit {
     SharedService(Arc<str>, Arc<str>),
     /// The ACLs that keep forbidden connections blocked, by subnet and ACL direction.
     Revocation(Arc<str>, &'static str),
+    /// The policies by which virtual IPs leave through the node of the pod that holds them.
+    VipEgress,
 }
 
 /// What the VIPs of one `Load_Balancer` row have in common.

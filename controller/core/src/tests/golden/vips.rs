@@ -245,3 +245,52 @@ fn attach_subnets_is_reported_and_the_vip_is_served() {
     bench.settle();
     assert_eq!(super::condition(&bench, &vip("plain"), "Ready").unwrap().2, "");
 }
+
+/// The virtual IPs that leave through their node, and the next hops of the policies that lead there.
+fn egress(bench: &Bench) -> (Vec<String>, Vec<String>) {
+    let replica = bench.db.replica();
+    let strings = |row: &ovsdb::Row, column: &str| -> Vec<String> {
+        row.get(column).unwrap().set_strings().map(str::to_owned).collect()
+    };
+    let mentions =
+        |row: &ovsdb::Row, column: &str| row.str(column).unwrap().contains("weir_distributed_vips");
+
+    let sets = replica.rows("Address_Set").filter(|row| mentions(row, "name"));
+    let mut addresses: Vec<_> = sets.flat_map(|row| strings(row, "addresses")).collect();
+    let policies = replica.rows("Logical_Router_Policy").filter(|row| mentions(row, "match"));
+    let mut hops: Vec<_> = policies.flat_map(|row| strings(row, "nexthops")).collect();
+
+    addresses.sort();
+    hops.sort();
+    (addresses, hops)
+}
+
+#[test]
+fn virtual_ips_with_a_parent_leave_through_their_node() {
+    let mut bench = super::bench(Families::V4);
+    lead(&mut bench, Families::V4);
+    let subnet = cluster(Kind::Subnet, "ovn-default");
+    add(&mut bench, "held", json!({ "namespace": "web", "selector": ["app:x"], "v4ip": "10.16.3.3" }));
+    add(&mut bench, "reserved", json!({ "v4ip": "10.16.3.4" }));
+    super::edit(&mut bench, &subnet, json!({ "spec": { "vips": ["10.16.3.5"] } }));
+    assert_eq!(egress(&bench), (vec![], vec![]), "no pod can hold them yet");
+
+    let annotations = json!({
+        "ovn.kubernetes.io/aaps": "held",
+        "ovn.kubernetes.io/port_security": "true",
+        "ovn.kubernetes.io/port_vips": "10.16.3.5",
+    });
+    bench.add_pod_with("a", "n-1", annotations);
+    super::edit(&mut bench, &pod("a"), json!({ "metadata": { "labels": { "app": "x" } } }));
+    super::add_node(&mut bench, Families::V4, "n-2", 2);
+    bench.settle();
+    let (addresses, hops) = egress(&bench);
+    assert_eq!(addresses, ["10.16.3.3", "10.16.3.5"]);
+    assert_eq!(hops, ["100.64.0.2", "100.64.0.3"]);
+
+    // The subnet's own policy covers them then.
+    let centralized = json!({ "spec": { "gatewayType": "centralized", "gatewayNode": "n-1" } });
+    super::edit(&mut bench, &subnet, centralized);
+    assert_eq!(egress(&bench), (vec![], vec![]));
+    assert!(bench.db.replica().rows("Address_Set").all(|row| !row.str("name").unwrap().contains("_vips")));
+}

@@ -14,7 +14,7 @@ pub(super) fn claim(table: Table, row: &TaggedRow<'_>, parent: Option<&str>) -> 
     match table {
         Table::PortGroup => of_gateway() || (of_group() && row.vendor() && row.is("type", "security_group")),
         Table::AddressSet => {
-            of_gateway() || of_group() || row.is(service_link::OWNER.0, service_link::OWNER.1)
+            of_gateway() || of_group() || of_rule() || row.is(service_link::OWNER.0, service_link::OWNER.1)
         }
         Table::Acl => {
             parent.is_some_and(|group| group.starts_with(SECURITY_GROUP) && row.is("parent", group))
