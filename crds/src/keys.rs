@@ -175,6 +175,8 @@ keys! {
     CHASSIS = "chassis";
     /// Node: its comma-separated tunnel addresses, written by the daemon.
     TUNNEL_IPS = "tunnel_ips";
+    /// Node: the MTU of its new pods in overlay subnets without an MTU of their own, written by the daemon.
+    POD_MTU = "pod_mtu";
     /// Node: the [addresses that no subnet may capture](crate::protected), written by the daemon.
     PROTECTED_IPS = "protected_ips";
     /// Node: the state of its encrypted tunnels as JSON, written by the daemon.

@@ -22,6 +22,7 @@ mod families;
 mod faults;
 mod fixture;
 mod flows;
+mod full_size;
 mod gateway_options;
 mod gateways;
 mod host_firewall;

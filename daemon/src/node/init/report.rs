@@ -1,4 +1,5 @@
-//! What the daemon writes to its Node: the chassis, the tunnel addresses and the condition `NetworkUnavailable`.
+//! What the daemon writes to its Node: the chassis, the tunnel addresses, the pods' MTU and the condition
+//! `NetworkUnavailable`.
 
 use std::time::{Duration, Instant};
 
@@ -44,6 +45,12 @@ impl Initialiser {
         let view = self.inputs.ovs.view();
         let Some((node, ips)) = node.zip(view.root_external_id("ovn-encap-ip")) else { return Ok(()) };
         self.annotate(node, keys::TUNNEL_IPS, ips).await
+    }
+
+    /// Announces the pods' MTU, so that routers can tell outside senders about it.
+    pub(super) async fn pod_mtu(&self, node: Option<&NodeView>, mtu: u32) -> Result<(), StepError> {
+        let Some(node) = node else { return Ok(()) };
+        self.annotate(node, keys::POD_MTU, &mtu.to_string()).await
     }
 
     async fn annotate(&self, node: &NodeView, key: &str, value: &str) -> Result<(), StepError> {

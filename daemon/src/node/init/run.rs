@@ -207,6 +207,9 @@ impl Initialiser {
             if let Err(missing) = self.tunnel_ips(node.as_deref()).await {
                 miss(missing);
             }
+            if let Err(missing) = self.pod_mtu(node.as_deref(), tunnel.mtu).await {
+                miss(missing);
+            }
             status.tunnel_interface = Some(tunnel.interface.clone());
             status.encap_ip = Some(tunnel.encap_ip.to_string());
             status.mtu = Some(tunnel.mtu);

@@ -128,11 +128,19 @@ fn connect(
     };
     let (of_router, of_switch) = (ids(("lr", router)), ids(("ls", name)));
     let ips = net::DualIps { v4: allocation.v4, v6: allocation.v6 };
-    rows::named(Table::LogicalRouterPort, &port, RowKey::new(Table::LogicalRouter, router.clone()), "ports")
-        .whole("networks", Value::strings(ips.with_prefix(&nets)))
-        .whole("mac", Value::string(allocation.mac.clone()))
-        .ids(&of_router.iter().map(|(k, v)| (*k, &**v)).collect::<Vec<_>>())
-        .add(facts);
+    let mut router_port = rows::named(
+        Table::LogicalRouterPort,
+        &port,
+        RowKey::new(Table::LogicalRouter, router.clone()),
+        "ports",
+    )
+    .whole("networks", Value::strings(ips.with_prefix(&nets)))
+    .whole("mac", Value::string(allocation.mac.clone()))
+    .ids(&of_router.iter().map(|(k, v)| (*k, &**v)).collect::<Vec<_>>());
+    if let Some(options) = super::mtu::options(view, router, &external.spec) {
+        router_port = router_port.column("options", options);
+    }
+    router_port.add(facts);
     let switch = RowKey::new(Table::LogicalSwitch, name.clone());
     rows::named(Table::LogicalSwitchPort, &names::switch_port(name, router), switch, "ports")
         .whole("type", Value::string("router"))
