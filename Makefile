@@ -53,7 +53,7 @@ export CARGO_TERM_COLOR ?= never
 # An error's context says where it arose; a backtrace would bury it.
 export RUST_LIB_BACKTRACE ?= 0
 
-.PHONY: $(LIFECYCLE) $(SOAKS) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-sriov bench-dpdk test-datapath test-ipvs test-ipsec test-evpn test-kubeadm test-cilium build prepare basic-tools e2e-main ci lint-tools check-unit doctests site list-parts qualify advisories
+.PHONY: $(LIFECYCLE) $(SOAKS) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-sriov bench-dpdk test-datapath test-ipvs test-ipsec test-evpn test-kubeadm test-cilium build prepare basic-tools e2e-main ci lint-compiled lint-sources lint-tools check-unit doctests site list-parts qualify advisories
 .PHONY: bench-programs release image image-dpdk help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-rows bench-data-plane bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-cluster soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
@@ -143,12 +143,20 @@ site: bootstrap ## Build the manual into target/site/html, and check its links
 	@echo "== the manual"
 	@scripts/site.sh
 
-lint: bootstrap ui-tools site ## Format, clippy, dependency policy, generated files, the manual's links
-	@echo "== format"
-	@$(CARGO) fmt --all --check
+# Most linters keep only one CPU busy.
+lint: bootstrap ui-tools ## Format, clippy, dependency policy, generated files, the manual's links
+	@$(MAKE) --no-print-directory --jobs=2 --output-sync --old-file=bootstrap lint-compiled lint-sources
+
+lint-compiled:
 	@echo "== clippy"
-	@$(CARGO) clippy -q --workspace --all-targets -- -D warnings
-	@$(CARGO) clippy -q --workspace --test '*' -- -D warnings
+	@MAKEFLAGS= $(CARGO) clippy -q --workspace --all-targets -- -D warnings
+	@MAKEFLAGS= $(CARGO) clippy -q --workspace --test '*' -- -D warnings
+	@echo "== documentation of the OVSDB client"
+	@MAKEFLAGS= RUSTDOCFLAGS=-Dwarnings $(CARGO) doc -q -p ovsdb --no-deps
+
+lint-sources: site
+	@echo "== format"
+	@MAKEFLAGS= $(CARGO) fmt --all --check
 	@echo "== shellcheck"
 	@shellcheck $(filter-out $(BEFORE_SHELLCHECK),$(wildcard $(shell git ls-files --cached --others --exclude-standard '*.sh')))
 	@echo "== actionlint"
@@ -157,10 +165,8 @@ lint: bootstrap ui-tools site ## Format, clippy, dependency policy, generated fi
 	@if command -v go >/dev/null; then CGO_ENABLED=0 go vet tests/e2e/tests/domain_names/clients/client.go; fi
 	@echo "== eslint, types, and whether cli/ui/dist is current"
 	@npm --prefix cli/ui run --silent lint
-	@echo "== documentation of the OVSDB client"
-	@RUSTDOCFLAGS=-Dwarnings $(CARGO) doc -q -p ovsdb --no-deps
 	@echo "== dependency policy"
-	@scripts/check-deps.sh
+	@MAKEFLAGS= scripts/check-deps.sh
 
 unit: $(LAB) basic-tools ## Unit, property, golden and integration tests with real OVS and OVN (TEST_FLAGS, for nextest)
 	@echo "== unit and integration tests"
