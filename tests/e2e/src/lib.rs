@@ -31,7 +31,6 @@ pub mod proxy;
 pub mod servers;
 pub mod settings;
 pub mod sockets;
-mod termination;
 pub mod vpc_bgp;
 pub mod workload;
 pub mod zone;

@@ -45,7 +45,7 @@ impl<'a> Manifest<'a> {
     fn delete(&self) -> Result<()> {
         let deleted = self.kubectl(&["delete", "--ignore-not-found", "--wait=false", "--output=name"])?;
         let namespaces: Vec<_> = deleted.lines().filter_map(|line| line.strip_prefix("namespace/")).collect();
-        crate::termination::finish(&self.cluster.lab, &namespaces)?;
+        lab::termination::delete_namespaces(&self.cluster.lab, &namespaces)?;
 
         // This waits for the objects with finalizers.
         self.kubectl(&["delete", "--ignore-not-found", "--timeout=2m"]).map(drop)

@@ -88,13 +88,8 @@ impl<'a> Namespace<'a> {
 impl Drop for Namespace<'_> {
     fn drop(&mut self) {
         let _cleaning = crate::evidence::before_cleanup(&self.cluster.lab);
-        let name = self.name.as_str();
-
-        let deleted =
-            self.cluster.kubectl(&["delete", "namespace", name, "--ignore-not-found", "--wait=false"]);
-        let gone = deleted.and_then(|_| crate::termination::finish(&self.cluster.lab, &[name]));
-        if let Err(error) = gone {
-            eprintln!("could not remove namespace {name}: {error:#}");
+        if let Err(error) = lab::termination::delete_namespaces(&self.cluster.lab, &[&self.name]) {
+            eprintln!("could not remove namespace {}: {error:#}", self.name);
         }
     }
 }

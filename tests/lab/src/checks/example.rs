@@ -11,7 +11,7 @@ use crate::plan::Family;
 use crate::progress::{Look, at_once, scaled, wait_for};
 use crate::run::capture_with_input;
 use crate::state::Lab;
-use crate::{api, life, workspace_folder};
+use crate::{api, life, termination, workspace_folder};
 
 /// How long a change may take to reach the datapath.
 pub(super) const CONVERGENCE: Duration = Duration::from_secs(30);
@@ -66,14 +66,23 @@ pub fn delete(lab: &Lab, file: &str) -> Result<()> {
     let is_namespace = |object: &str| object.lines().any(|line| line == "kind: Namespace");
 
     let mut result = Ok(());
-    // A namespace takes at least five seconds to go, so neighboring ones go together.
+    // Neighboring namespaces wait for their pods together.
     for group in objects.chunk_by(|first, second| is_namespace(first) && is_namespace(second)) {
-        let mut kubectl = api::kubectl_command(lab);
-        let timeout = format!("--timeout={}s", scaled(Duration::from_secs(90)).as_secs());
-        kubectl.args(["delete", "--ignore-not-found", &timeout, "-f", "-"]);
-        result = result.and(capture_with_input(&mut kubectl, group.join("\n---\n").as_bytes()).map(drop));
+        result =
+            result.and(delete_group(lab, &group.join("\n---\n"), group.iter().all(|it| is_namespace(it))));
     }
     result
+}
+
+fn delete_group(lab: &Lab, manifests: &str, are_namespaces: bool) -> Result<()> {
+    let mut kubectl = api::kubectl_command(lab);
+    let timeout = format!("--timeout={}s", scaled(Duration::from_secs(90)).as_secs());
+    kubectl.args(["delete", "--ignore-not-found", "--output=name", &timeout, "-f", "-"]);
+    kubectl.arg(format!("--wait={}", !are_namespaces));
+    let deleted = capture_with_input(&mut kubectl, manifests.as_bytes())?;
+
+    let namespaces: Vec<_> = deleted.lines().filter_map(|line| line.strip_prefix("namespace/")).collect();
+    termination::delete_namespaces(lab, &namespaces)
 }
 
 /// Waits until all pods with the label `app` are Ready, and returns the first.
