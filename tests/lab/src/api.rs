@@ -1,6 +1,6 @@
 //! Access to a lab's API server.
 //!
-//! Reads use an open connection, so that polling leaves the CPU to the cluster. Most writes use kubectl.
+//! Reads and JSON manifests use an open connection, which leaves the CPU to the cluster. Other writes use kubectl.
 
 use std::process::Command;
 
@@ -8,6 +8,7 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 
 use crate::api_client::send;
+use crate::discovery;
 use crate::run::{LAZY_GO_COLLECTOR, capture, capture_with_input, command};
 use crate::state::Lab;
 
@@ -75,6 +76,11 @@ pub fn kubectl<'a>(lab: &Lab, args: impl IntoIterator<Item = &'a str>) -> Result
 
 /// Applies manifests server-side, which avoids the annotation size limit and keeps other managers' fields.
 pub fn apply(lab: &Lab, manifests: &str) -> Result<()> {
+    // kubectl takes a third of a second, so it gets only YAML and what has failed, for its wording of the error.
+    if manifests.parse().is_ok_and(|object| apply_directly(lab, &object).is_ok()) {
+        return Ok(());
+    }
+
     let mut kubectl = kubectl_command(lab);
     kubectl.args([
         "apply",
@@ -86,6 +92,19 @@ pub fn apply(lab: &Lab, manifests: &str) -> Result<()> {
         "-",
     ]);
     capture_with_input(&mut kubectl, manifests.as_bytes()).map(drop)
+}
+
+/// Sends the request that `kubectl apply --server-side` would send for an object, or for each item of a List.
+fn apply_directly(lab: &Lab, object: &Value) -> Result<()> {
+    if let Some(items) = object["items"].as_array() {
+        return items.iter().try_for_each(|item| apply_directly(lab, item));
+    }
+
+    let resource = discovery::find(lab, text(object, "/apiVersion"), text(object, "/kind"))?;
+    let namespace = object["metadata"]["namespace"].as_str().unwrap_or("default");
+    let path = format!("{}/{}", resource.collection(namespace), text(object, "/metadata/name"));
+    let query = format!("fieldManager={}&fieldValidation=Strict&force=true", field_manager());
+    write(lab, "PATCH", &format!("{path}?{query}"), object)
 }
 
 /// Runs a command in a pod's first container and returns what it printed.
