@@ -2,3 +2,7 @@
 
 mod golden;
 pub(crate) mod sim;
+
+/// The controller's allocator. The tests spend an eighth of their time in that of libc.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
