@@ -69,14 +69,21 @@ pub fn number(variable: &str, default: usize) -> Result<usize> {
     }
 }
 
+/// Upgrades the release to the lab's values and these arguments of Helm's `--set`, and waits for the rollout.
+pub fn upgrade(cluster: &Cluster, values: &[&str]) -> Result<()> {
+    // The lab waits for the workloads itself, and the hook would take as long as the rest of the upgrade.
+    let set = ["hooks.wait=false"].iter().chain(values).map(ToString::to_string).collect();
+    install::install(&cluster.lab, &install::Options { set, ..Default::default() })
+}
+
 /// The lab with other chart values, until it is dropped.
 pub struct Values<'a>(&'a Cluster);
 
 impl<'a> Values<'a> {
     /// Upgrades the release with these arguments of Helm's `--set`.
     pub fn set(cluster: &'a Cluster, values: &[&str]) -> Result<Self> {
-        let (changed, set) = (Self(cluster), values.iter().map(ToString::to_string).collect());
-        lab::install::install(&cluster.lab, &lab::install::Options { set, ..Default::default() })?;
+        let changed = Self(cluster);
+        upgrade(cluster, values)?;
         Ok(changed)
     }
 }
@@ -84,7 +91,7 @@ impl<'a> Values<'a> {
 impl Drop for Values<'_> {
     fn drop(&mut self) {
         let _cleaning = crate::evidence::before_cleanup(&self.0.lab);
-        if let Err(error) = lab::install::install(&self.0.lab, &Default::default()) {
+        if let Err(error) = upgrade(self.0, &[]) {
             eprintln!("failed to restore the chart's values: {error:#}");
         }
     }

@@ -8,7 +8,7 @@ use e2e::cluster::{Cluster, SYSTEM};
 use e2e::frr::{Monitor, PASSWORD, Router};
 use e2e::manifest::Manifest;
 use e2e::servers::{eventually, reachable};
-use e2e::{apply, cluster_test, load_balancer};
+use e2e::{apply, cluster_test, load_balancer, settings};
 use lab::checks::example::{self, ready_pod};
 use lab::checks::probe::{self, Source};
 use lab::install::{self, Options};
@@ -44,7 +44,7 @@ impl Drop for Peering<'_> {
     fn drop(&mut self) {
         let (cluster, lab) = (self.cluster, &self.cluster.lab);
         for result in [
-            install::install(lab, &Options::default()),
+            settings::upgrade(cluster, &[]),
             example::delete(lab, "bgp.yaml"),
             cluster.kubectl(&["label", "nodes", "--all", "ovn.kubernetes.io/bgp-"]).map(drop),
             cluster.kubectl(&["-n", SYSTEM, "delete", "secret", "bgp", "--ignore-not-found"]).map(drop),
@@ -105,7 +105,7 @@ fn install_speakers(cluster: &Cluster, flags: &str) -> Result<()> {
     }
     let set =
         ["enabled=true", "passwordSecret=bgp", &format!("args={{{args}}}")].map(|it| format!("speaker.{it}"));
-    install::install(&cluster.lab, &Options { set: set.into(), ..Options::default() })
+    settings::upgrade(cluster, &set.each_ref().map(String::as_str))
 }
 
 #[apply(cluster_test)]

@@ -6,8 +6,7 @@ use e2e::databases::{back_up_and_restore, rotate_certificates};
 use e2e::load::start_pod;
 use e2e::servers::eventually;
 use e2e::workload::Namespace;
-use e2e::{apply, cluster_test};
-use lab::install::{self, Options};
+use e2e::{apply, cluster_test, settings};
 
 #[apply(cluster_test)]
 fn certificates_rotate_and_backups_restore_under_load(cluster: &Cluster) -> Result<()> {
@@ -19,8 +18,7 @@ fn certificates_rotate_and_backups_restore_under_load(cluster: &Cluster) -> Resu
 #[apply(cluster_test)]
 fn nodes_move_to_another_relay(cluster: &Cluster) -> Result<()> {
     let set_relays = |count: u8| {
-        let set = vec![format!("ovn.relays={count}")];
-        install::install(&cluster.lab, &Options { set, ..Options::default() })?;
+        settings::upgrade(cluster, &[&format!("ovn.relays={count}")])?;
         // A change of a pod makes the kubelet update its volumes at once.
         let annotation = format!("relays={count}");
         cluster.kubectl(&[

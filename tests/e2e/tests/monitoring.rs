@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
 use e2e::debian;
 use e2e::network::two_pods;
-use e2e::{apply, cluster_test};
+use e2e::{apply, cluster_test, settings};
 use lab::install::{self, Options};
 use lab::progress::{Look, wait_for};
 use lab::run::{capture, check, command};
@@ -24,7 +24,7 @@ impl Drop for Running<'_> {
         if let Some(mut child) = self.1.take() {
             let _ = child.kill().and_then(|()| child.wait());
         }
-        if let Err(error) = install::install(&self.0.lab, &Options::default()) {
+        if let Err(error) = settings::upgrade(self.0, &[]) {
             eprintln!("failed to turn monitoring off: {error:#}");
         }
     }
@@ -41,7 +41,7 @@ fn prometheus_has_data_for_the_dashboard_and_the_alerts(cluster: &Cluster) -> Re
     )?;
 
     let mut running = Running(cluster, None);
-    install::install(lab, &Options { set: vec!["monitoring.enabled=true".into()], ..Options::default() })?;
+    settings::upgrade(cluster, &["monitoring.enabled=true"])?;
     cluster.wait_system("kube-ovn-pinger", cluster.nodes()?.len())?;
     cluster.wait_system("kube-ovn-monitor", 1)?;
     let _pods = two_pods(cluster, "observed")?;

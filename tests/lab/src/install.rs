@@ -216,6 +216,8 @@ fn upgrade_release(lab: &Lab, options: &Options) -> Result<()> {
     helm.args(["--create-namespace", "--force-conflicts", "--take-ownership", "--timeout=10m"]);
     // Helm reads every stored revision several times.
     helm.arg("--history-max=2");
+    // The API server validates each object anyway.
+    helm.arg("--disable-openapi-validation");
     helm.arg("--values").arg(values_file(lab, options)?);
     capture(helm.args(options.set.iter().map(|value| format!("--set={value}")))).map(drop)
 }
