@@ -19,7 +19,7 @@ nextest list --message-format oneline | awk -v seed="$seed" -v wanted="$*" '
   NR == FNR { if (NF && !/^#/) { prefix[++rows] = $1; mode[rows] = $2; $1 = $2 = ""; parts[rows] = $0 " " } next }
   {
     for (row = 1; row <= rows && index($2, prefix[row]) != 1; row++);
-    if (mode[row] !~ /^(alone|shared)$/ || parts[row] !~ / (test|ci|features|combined|faults) /) {
+    if (mode[row] !~ /^(alone|queued|shared)$/ || parts[row] !~ / (test|ci|features|combined|faults) /) {
       print "e2e: tests/e2e/plan.txt has no valid line for " $2 >"/dev/stderr"; failed = 1
     }
     selected = !count
@@ -35,11 +35,17 @@ nextest list --message-format oneline | awk -v seed="$seed" -v wanted="$*" '
   }' tests/e2e/plan.txt - | sort -g | cut -d' ' -f2- >"$work/tests"
 
 echo "e2e: $(wc -l <"$work/tests") tests in the order of SEED=$seed"
-# nextest cannot shuffle, but it starts tests by priority.
-awk '{ printf "[[profile.default.overrides]]\nfilter = \"test(=%s)\"\npriority = %d\n", $2, 100 - NR % 200 }' \
-  "$work/tests" >"$work/order.toml"
+# nextest cannot shuffle, but it starts tests by priority. The queue takes longest, so it starts first and gets room.
+awk '
+  BEGIN { print "[test-groups]\n\"@tool:order:queue\" = { max-threads = 3 }" }
+  {
+    printf "[[profile.default.overrides]]\nfilter = \"test(=%s)\"\n", $2
+    if ($1 == "queued") printf "test-group = \"@tool:order:queue\"\nthreads-required = 3\n"
+    printf "priority = %d\n", $1 == "queued" ? 100 - queued++ : 80 - NR % 180
+  }' "$work/tests" >"$work/order.toml"
 
 status=0
+sed -i 's/^queued /shared /' "$work/tests"
 mapfile -t modes < <(awk '!seen[$1]++ { print $1 }' "$work/tests")
 for mode in "${modes[@]}"; do
   mapfile -t tests < <(sed -n "s/^$mode //p" "$work/tests")

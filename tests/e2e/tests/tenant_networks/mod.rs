@@ -107,7 +107,7 @@ fn with_tenants(cluster: &Cluster, test: impl FnOnce(&Tenant<'_>, &Tenant<'_>) -
     let tested = test(&Tenant::new(cluster, "alpha")?, &Tenant::new(cluster, "beta")?);
     cluster.kubectl(&["label", "nodes", "--all", "ovn.kubernetes.io/external-gw-"])?;
     tested?;
-    cluster.kubectl(&["delete", "namespace", "alpha", "beta", "--timeout=2m"])?;
+    lab::termination::delete_namespaces(lab, &["alpha", "beta"])?;
     eventually("the tenants' objects and rows to go", || {
         let kinds = "vpcs,subnets,ips,vips,oeip,osnat,slr,vpc-dns,deployments,pods,services";
         let objects = cluster.kubectl(&["get", kinds, "-A", "-o", "name"])?;
