@@ -7,6 +7,13 @@ use crate::model::compiled::{Facts, Fields, Gate};
 use crate::model::owner::GeneratedFor;
 use crate::model::watched::Object;
 
+/// Whether an object was generated for an owner that does not exist, as one from a backup was.
+pub(crate) fn is_orphan(view: &dyn View, object: &Object) -> bool {
+    GeneratedFor::of(object.meta()).is_some_and(|owner| {
+        view.stores().owner(&owner).is_none() && report::readable(view, &[owner.kind]).is_ok()
+    })
+}
+
 pub(super) fn collect(view: &dyn View, object: &Object, facts: &mut Facts) {
     let Some(owner) = GeneratedFor::of(object.meta()) else { return };
     let needed = match view.stores().owner(&owner) {

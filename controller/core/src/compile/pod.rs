@@ -14,7 +14,7 @@ use ovsdb::Value;
 use super::lookup::gateways;
 use super::subnet::acls;
 use super::subnet::localnet::{self, Segment};
-use super::{dhcp, nat, restricted, rows, security_group, selected, steering, u2o};
+use super::{dhcp, nat, restored, restricted, rows, security_group, selected, steering, u2o};
 use crate::compile::view::View;
 use crate::model::compiled::{
     Column, EventFact, Facts, Fields, Gate, Gone, Keep, Kind, KubeFact, ObjectRef, RowKey, Table,
@@ -146,9 +146,12 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
     facts
 }
 
-fn refusal(view: &dyn View, object: &ObjectRef, pod: &PodView, port: &str, facts: &mut Facts) {
+fn refusal(view: &dyn View, object: &ObjectRef, nic: &Nic<'_>, port: &str, facts: &mut Facts) {
     if let AllocationStatus::Refused(reason, message) = view.lease(port) {
-        rows::warning(facts, object, &pod.uid, &reason, &message);
+        rows::warning(facts, object, &nic.pod.uid, &reason, &message);
+        if let Some(fields) = restored::withdrawal(nic.provider, &reason) {
+            rows::kube(facts, object, &nic.pod.uid, Gate::Now, fields);
+        }
     }
 }
 
@@ -161,7 +164,7 @@ fn interface(
     facts: &mut Facts,
 ) -> Option<String> {
     let pod = nic.pod;
-    refusal(view, object, pod, port, facts);
+    refusal(view, object, nic, port, facts);
     let AllocationStatus::Held(allocation) = view.lease(port) else { return None };
     let subnet = view.subnet(&allocation.subnet).filter(|subnet| subnet.supported || !nic.ovn);
     let Some(subnet) = subnet else {
@@ -250,6 +253,11 @@ fn interface(
     }
     let fields = annotations(view, nic, &subnet, segment, &allocation, placed);
     rows::kube(facts, object, &pod.uid, Gate::Committed, fields);
+    if nic.ovn
+        && let Some(fields) = restored::network(view, nic.provider, &allocation.subnet, &subnet)
+    {
+        rows::kube(facts, object, &pod.uid, Gate::Committed, fields);
+    }
     placed.then(|| details(nic.provider, &allocation))
 }
 

@@ -100,12 +100,18 @@ pub const OWN_REASONS: &[&str] = &[
     "QuotaExceeded",
     // A pod's node lacks the provider network of its subnet.
     "ProviderNetworkUnavailable",
+    // A restored pod cannot have its former addresses.
+    ADDRESS_REPLACED,
+    MAC_REPLACED,
     // Tenant isolation.
     super::isolation::NOT_ADMITTED,
     super::isolation::RESTRICTED,
     super::isolation::OVER_BUDGET,
     super::isolation::DELAYED,
 ];
+
+pub(crate) const ADDRESS_REPLACED: &str = "AddressReplaced";
+pub(crate) const MAC_REPLACED: &str = "MacAddressReplaced";
 
 #[cfg(test)]
 mod tests {

@@ -11,6 +11,7 @@ use crate::model::compiled::{Fields, Kind, ObjectRef};
 use crate::model::review::{Finding, Severity};
 use crate::model::update::Decoded;
 use crate::model::watched::Object;
+use crate::reconcile::engine::look;
 use crate::world::review;
 
 /// The kinds that a strict order refuses for a reference to a missing object, as in Kube-OVN. Others wait for it.
@@ -61,6 +62,12 @@ impl Core {
         let findings = match (old, new) {
             _ if !self.started => return review,
             (_, Some(new)) if new.meta().deleting_at.is_some() => return review,
+            // Refusing it would fail the restore of a backup.
+            (None, Some(new)) if self.is_orphan(new) => {
+                let message =
+                    format!("{} will be deleted: it was generated for a former object", new.reference());
+                [Severity::Warning.of(message)].into()
+            }
             (old, Some(new)) => {
                 &self.findings_of(new) - &old.map(|old| self.findings_of(old)).unwrap_or_default()
             }
@@ -79,6 +86,10 @@ impl Core {
         review
     }
 
+    fn is_orphan(&self, object: &Object) -> bool {
+        look(&self.world, &self.schema, |view| compile::orphans::is_orphan(view, object))
+    }
+
     /// Whether a Service lacks an address only for want of its namespace or that namespace's network. They decide its
     /// pools, and may have been created a moment ago.
     fn awaits_pools(&self, service: &ObjectRef, message: &str) -> bool {
@@ -91,9 +102,7 @@ impl Core {
     fn findings_of(&self, object: &Object) -> BTreeSet<Finding> {
         let (reference, mut found) =
             (object.reference(), BTreeSet::from_iter(review::objections(&self.world, object)));
-        let facts = crate::reconcile::engine::look(&self.world, &self.schema, |view| {
-            compile::candidate(view, object)
-        });
+        let facts = look(&self.world, &self.schema, |view| compile::candidate(view, object));
         let conditions =
             facts.kube.iter().filter(|fact| fact.object == reference).filter_map(|fact| match &fact.fields {
                 Fields::Condition { r#type, status: false, reason, message } if &**r#type == "Ready" => {

@@ -107,7 +107,7 @@ impl World {
         problem.map_or(RequestState::Demand(demand), |message| RequestState::Refuse(Error::Blocked(message)))
     }
 
-    fn refusal(&self, namespace: &Arc<str>, pod: &str, subnet: &Arc<str>) -> Option<String> {
+    pub(super) fn refusal(&self, namespace: &Arc<str>, pod: &str, subnet: &Arc<str>) -> Option<String> {
         let (spec, bound) = (&self.subnet_views.get(subnet)?.spec, || self.namespace_subnets(namespace));
         let refusal = self.stores().pod_refusal(&self.config, (namespace, pod), (subnet, spec), bound)?;
         refusal.enforced.then_some(refusal.message)

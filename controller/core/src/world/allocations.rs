@@ -15,7 +15,7 @@ use super::ip_requests::{Demand, RequestState};
 use super::probes::{self, ProbedPorts};
 use super::retries::Retries;
 use super::standby::Unconfirmed;
-use super::{ReadKey, World, admission};
+use super::{ReadKey, World, admission, backups};
 use crate::ipam::{Choice, Error, Family, Ipam, Request, mac};
 use crate::model::compiled::Kind;
 use crate::model::isolation::NOT_ADMITTED;
@@ -423,6 +423,13 @@ impl World {
             }
             self.allocations.moving.remove(port);
             self.free(&allocation);
+        }
+        if let Some(backups::Replacement { reason, message }) =
+            backups::replacement_of_port(self, port, owner)
+        {
+            let refusal = Refusal { reason: reason.into(), message: message.into(), subnets: Vec::new() };
+            self.allocations.refused.insert(port.clone(), refusal);
+            return;
         }
         match ask {
             RequestState::Wait => {

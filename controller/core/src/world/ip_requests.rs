@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::{keys, net};
 
 use super::allocations::Owner;
-use super::{World, attachments, networks, project, retain};
+use super::{World, attachments, backups, networks, project, retain};
 use crate::ipam::{Choice, Error, PoolRequest, Request, entry_of, pool_request};
 use crate::model::compiled::Kind;
 use crate::model::port_options;
@@ -159,6 +159,7 @@ impl World {
             .filter(|s| !s.is_empty())
             .map(Arc::from)
             .collect();
+        let switch = backups::follow_network(self, meta, keys::DEFAULT_PROVIDER, switch)?;
         if published {
             // It requests the address that was published for it.
             request.subnets = if switch.is_empty() { self.candidates(namespace) } else { switch };
@@ -235,7 +236,7 @@ impl World {
             let switch = value("logical_switch").unwrap_or_default();
             request.subnets = match switch {
                 "" => self.subnets_of_provider(provider),
-                switch => vec![switch.into()],
+                switch => backups::follow_network(self, meta, provider, vec![switch.into()])?,
             };
             let ip = value("ip_address").unwrap_or_default();
             if ip.is_empty() && !self.ips.contains_key(&request.port) {
@@ -253,7 +254,7 @@ impl World {
         let switch = text(keys::LOGICAL_SWITCH);
         request.subnets = match switch {
             "" => self.subnets_of_provider(provider),
-            switch => vec![switch.into()],
+            switch => backups::follow_network(self, meta, provider, vec![switch.into()])?,
         };
         if request.subnets.is_empty() {
             return Err(Error::InvalidRequest(format!(

@@ -6,6 +6,7 @@ mod admission;
 mod allocations;
 mod attachments;
 mod availability;
+mod backups;
 mod bfd_failover;
 mod bindings;
 mod captures;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crds::keys;
 
-use super::{ReadKey, Stored, World, project};
+use super::{ReadKey, Stored, World, backups, project};
 use crate::model::projected::PodView;
 use crate::model::watched::{Namespace, Pod};
 
@@ -25,6 +25,10 @@ impl World {
             self.graces.insert((at, namespace.clone(), name.clone()));
         }
         self.emit_security_change(&pod);
+        let stored = self.stored_pod(&namespace, &name);
+        if stored.is_some_and(|stored| backups::is_withdrawn(&stored.object.meta, &pod.meta)) {
+            self.allocations.retry_refused();
+        }
         let same = old.as_ref().is_some_and(|(old, _)| **old == view);
         let view = match old {
             Some((old, _)) if same => old,

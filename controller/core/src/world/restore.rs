@@ -135,12 +135,12 @@ impl World {
         for port in &ports {
             self.allocations.queue(port.clone());
         }
-        // Sort, since the arrival order differs between runs. Reservations go first, so that no dynamic
-        // request takes their addresses.
+        // Sort, since the arrival order differs between runs. Reservations and restored pods go first, so that
+        // no dynamic request takes their addresses.
         let mut todo = std::mem::take(&mut self.allocations.todo);
         todo.make_contiguous().sort_by_cached_key(|port| {
             let reserved = self.ips.get(port).is_some_and(|ip| self.unserved(ip));
-            (!reserved, port.clone())
+            (!reserved, !self.published(port), port.clone())
         });
         self.allocations.todo = todo;
         self.choose_again();

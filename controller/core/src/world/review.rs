@@ -7,11 +7,12 @@ use crds::{keys, names};
 use super::allocations::Owner;
 use super::availability::Term;
 use super::ip_requests::{Demand, RequestState, Requested};
-use super::{World, eips, project, vips, vpcs};
+use super::{World, backups, eips, project, vips, vpcs};
 use crate::ipam::{Choice, Error, Request};
 use crate::model::compiled::Kind;
 use crate::model::links::Link;
 use crate::model::projected::{PodView, nat_port};
+use crate::model::reasons::ADDRESS_REPLACED;
 use crate::model::review::Finding;
 use crate::model::review::Severity::{OutOfOrder, Refusal, Warning};
 use crate::model::settings::PoolSettings;
@@ -144,6 +145,10 @@ fn pod_objections(world: &World, pod: &Pod) -> Vec<Finding> {
             }
             RequestState::Wait => continue,
         };
+        if let Some(replacement) = backups::replacement(world, pod, &owner, &demand.request) {
+            found.push(Warning.of(replacement.message));
+            continue;
+        }
         match world.admit(&owner, demand) {
             RequestState::Demand(demand) => found.extend(address_objections(world, namespace, *demand)),
             RequestState::Refuse(error) => {
@@ -195,7 +200,13 @@ fn address_objections(
 /// For each interface of a new pod, the alternatives for its node.
 pub(crate) fn node_requirements(world: &World, pod: &Pod) -> Vec<Vec<Term>> {
     let terms = |(owner, asked): (Owner, Requested)| {
-        let (request, from) = asked.ok()??;
+        let (mut request, from) = asked.ok()??;
+        if let Some(replacement) = backups::replacement(world, pod, &owner, &request) {
+            request.mac = None;
+            if replacement.reason == ADDRESS_REPLACED {
+                (request.v4, request.v6) = (None, None);
+            }
+        }
         let RequestState::Demand(mut demand) = world.admit(&owner, Box::new(Demand { request, from })) else {
             return None;
         };

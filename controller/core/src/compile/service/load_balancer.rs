@@ -53,7 +53,7 @@ fn names_replaced_pool(asked: &LoadBalancer, pools: &[Pool<'_>]) -> bool {
     asked.foreign_pool.as_ref().is_some_and(|name| pools.iter().any(|pool| pool.replaces(name)))
 }
 
-fn dual(ips: impl Iterator<Item = IpAddr>) -> DualIps {
+pub(super) fn dual(ips: impl Iterator<Item = IpAddr>) -> DualIps {
     ips.fold(DualIps::default(), |both, ip| match ip {
         IpAddr::V4(ip) => DualIps { v4: both.v4.or(Some(ip)), ..both },
         IpAddr::V6(ip) => DualIps { v6: both.v6.or(Some(ip)), ..both },
@@ -66,6 +66,7 @@ impl<'a> Service<'a> {
         let (view, spec) = (self.view, self.spec);
 
         let Some(asked) = spec.load_balancer.as_deref() else {
+            self.forget_former();
             return self.mark(None);
         };
         let name = self.vip_name();
@@ -181,11 +182,12 @@ impl<'a> Service<'a> {
         pools
     }
 
-    /// Whether the Service asks for one of the pool's addresses, or already has one.
+    /// Whether the Service asks for one of the pool's addresses, has one, or can have its former one again.
     fn names_address_in(&self, asked: &LoadBalancer, pool: &Pool<'_>) -> bool {
         let requested = asked.ips.iter().filter_map(|text| text.parse().ok());
         let current = asked.ingress.iter().filter_map(|ingress| ingress.ip);
         requested.chain(current).any(|ip| pool.contains(self.view, ip, false))
+            || self.has_former_address_in(asked, pool)
     }
 
     fn report_unknown_pool(&mut self, asked: &LoadBalancer, pools: &[Pool<'_>], effect: &str) {
@@ -279,6 +281,7 @@ impl<'a> Service<'a> {
             quota::competes(view, Kind::Service, meta).and_then(|()| quota::eip(view, class, meta))?;
         }
         let mut usable = self.usable(asked, pools, vpc)?;
+        self.await_former(asked)?;
         // A pool with all of the Service's families goes first.
         usable.sort_by_key(|pool| !self.families().all(|family| pool.has(family)));
 
@@ -289,9 +292,9 @@ impl<'a> Service<'a> {
             self.conflict(ip).is_none()
                 && (legacy || view.holder(&pool.subnet_name, ip).as_ref().is_none_or(own))
         };
-        // The addresses in the status survive a lost Vip, an added family, and a migration.
+        // The addresses in the status survive a lost Vip, an added family, and a migration; the recorded ones a restore.
         let former = |pool: &Pool<'_>| {
-            let ips = asked.ingress.iter().filter_map(|ingress| ingress.ip);
+            let ips = asked.ingress.iter().filter_map(|ingress| ingress.ip).chain(self.former(asked));
             let ips = ips.filter(|ip| self.families().any(|family| family == Family::of(ip)));
             dual(
                 wanted
@@ -463,6 +466,7 @@ impl<'a> Service<'a> {
     }
 
     pub(super) fn publish(&mut self, ingress: &[Ingress]) {
+        self.record(ingress);
         let status = Fields::Status([("loadBalancer".into(), json!({ "ingress": ingress }))].into());
         rows::kube(&mut self.facts, &self.object, &self.spec.uid, Gate::Committed, status);
     }

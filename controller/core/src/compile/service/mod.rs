@@ -4,6 +4,7 @@ mod announce;
 mod backends;
 mod budget;
 mod conflicts;
+mod former;
 mod load_balancer;
 mod nearby;
 mod node_port;

@@ -146,7 +146,7 @@ impl<'a> Service<'a> {
         }
         let own = Peer { meta, spec: self.spec, asked };
         let mut refusal = None;
-        for host in self.candidates(own, held.is_some()) {
+        for host in self.candidates(own, pools, held.is_some()) {
             match (self.check_join(own, pools, &host), held) {
                 (Err(reason), _) => {
                     refusal.get_or_insert((host.ips(), reason));
@@ -166,15 +166,21 @@ impl<'a> Service<'a> {
     }
 
     /// The Vips that the Service could move to: that of the address it asks for or, if it has no address, those of its key.
-    fn candidates(&self, own: Peer<'_>, has_vip: bool) -> Vec<Held<'a>> {
+    /// A restored Service prefers its former address, shared or not.
+    fn candidates(&self, own: Peer<'_>, pools: &[Pool<'a>], has_vip: bool) -> Vec<Held<'a>> {
         let vips: Vec<_> = match self.requested(own.asked).map(|ips| ips.iter().next()) {
             Ok(Some(ip)) => self.vips_of_others(ip).collect(),
+            Ok(None) if pools.iter().any(|pool| self.has_former_address_in(own.asked, pool)) => Vec::new(),
             Ok(None) if !has_vip && own.asked.ingress.is_empty() => {
                 self.with_same_key(own.asked).filter_map(|peer| vip_of(self.view, &peer.spec.uid)).collect()
             }
             _ => Vec::new(),
         };
-        vips.into_iter().filter_map(|vip| Held::of(self.view, vip)).filter(|host| !own.shows(host)).collect()
+        let hosts = vips.into_iter().filter_map(|vip| Held::of(self.view, vip));
+        let mut hosts: Vec<_> = hosts.filter(|host| !own.shows(host)).collect();
+        let former = self.former(own.asked);
+        hosts.sort_by_key(|host| !host.ips().iter().any(|ip| former.contains(&ip)));
+        hosts
     }
 
     fn check_join(&self, own: Peer<'_>, pools: &[Pool<'a>], host: &Held<'a>) -> Result<(), String> {

@@ -13,7 +13,8 @@ use serde::Deserialize;
 
 use super::{BadObject, Decoder, Raw, parsed};
 use crate::model::watched::{
-    Endpoint, Endpoints, Ingress, LoadBalancer, Meta, NamedPort, Parsed, Protocol, ServiceSpec,
+    ASSIGNED_ADDRESSES, Endpoint, Endpoints, Ingress, LoadBalancer, Meta, NamedPort, Parsed, Protocol,
+    ServiceSpec,
 };
 
 /// Label of Services that another proxy serves.
@@ -167,6 +168,9 @@ impl Decoder {
             vpc: annotation(keys::VPC).cloned(),
             load_balancer,
             vip: annotation(keys::LOAD_BALANCER_VIP).cloned(),
+            assigned: annotation(ASSIGNED_ADDRESSES)
+                .and_then(|text| crds::net::parse_dual_ips(text).ok())
+                .unwrap_or_default(),
         }
     }
 

@@ -22,7 +22,7 @@ pub(crate) use admin_policy::{Action, AdminRule, AdminSpec, RANKS};
 pub(crate) use payload::Payload;
 pub use policy::PolicySpec;
 pub(crate) use policy::{DomainName, Peer, PolicyRule, Ports};
-pub(crate) use service::{Endpoint, Ingress, LoadBalancer};
+pub(crate) use service::{ASSIGNED_ADDRESSES, Endpoint, Ingress, LoadBalancer};
 pub use service::{Endpoints, NamedPort, Protocol, ServiceSpec};
 pub use tenants::*;
 

@@ -6,7 +6,11 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use crds::hints::Hints;
+use crds::net::DualIps;
 use serde::{Deserialize, Serialize};
+
+/// The annotation in which the controller repeats the addresses of a LoadBalancer Service's status.
+pub(crate) const ASSIGNED_ADDRESSES: &str = "ovn.kubernetes.io/load_balancer_assigned";
 
 /// A transport protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -80,6 +84,8 @@ pub struct ServiceSpec {
     pub(crate) load_balancer: Option<Box<LoadBalancer>>,
     /// Annotation `load_balancer_vip`.
     pub(crate) vip: Option<Arc<str>>,
+    /// Annotation [`ASSIGNED_ADDRESSES`].
+    pub(crate) assigned: DualIps,
 }
 
 /// What a LoadBalancer Service asks for, as its user wrote it.

@@ -1,6 +1,7 @@
 //! What a VPC's tenants use, through the whole pipeline. Each topic has a module; this one has their
 //! common cluster, and checks all kinds together in every order.
 
+mod backups;
 mod bgp;
 mod gateway_options;
 mod gateways;

@@ -1,6 +1,7 @@
 //! TenantNetworks and their classes.
 
 mod addresses;
+mod backups;
 mod consent;
 mod fairness;
 mod links;

@@ -1,0 +1,168 @@
+//! Pods that come back from a backup, with the annotations that Weir once wrote.
+//!
+//! Those annotations are a request like any other, so forging them gains nothing. What has become of the pod's network
+//! and address only decides which request it makes.
+
+use std::sync::Arc;
+
+use crds::keys;
+
+use super::allocations::Owner;
+use super::ip_requests::{Demand, RequestState};
+use super::{World, attachments};
+use crate::ipam::{Error, Request};
+use crate::model::compiled::Kind;
+use crate::model::owner::is_named_like_tenant_subnet;
+use crate::model::reasons::{ADDRESS_REPLACED, MAC_REPLACED};
+use crate::model::watched::{Meta, Pod};
+
+/// Why a pod cannot have what its annotations say. The pod's unit removes those that the reason names, and the pod
+/// then asks as a new one.
+pub(super) struct Replacement {
+    pub(super) reason: &'static str,
+    pub(super) message: String,
+}
+
+/// A running pod cannot change its addresses. The API server sets the phase after the first admission webhooks.
+fn is_starting(pod: &Pod) -> bool {
+    matches!(&*pod.phase, "" | "Pending")
+}
+
+/// The subnets for an interface whose annotations name `named`. A TenantNetwork's Subnet has the network's UID in its
+/// name, so a restored pod follows to the network that has taken its place.
+pub(super) fn follow_network(
+    world: &World,
+    pod: &Meta,
+    provider: &str,
+    named: Vec<Arc<str>>,
+) -> Result<Vec<Arc<str>>, Error> {
+    let [former] = &named[..] else { return Ok(named) };
+    if !is_named_like_tenant_subnet(former) {
+        return Ok(named);
+    }
+    let was_served = pod.annotations.contains_key(&keys::pod_key(provider, "cidr"));
+    let stored = world.stored_pod(&pod.namespace, &pod.name).filter(|it| it.object.meta.uid == pod.uid);
+    if !was_served || stored.is_some_and(|stored| !is_starting(&stored.object)) {
+        return Ok(named);
+    }
+
+    let stores = world.stores();
+    let is_generated = |subnet: &Arc<str>| stores.tenant_of(Kind::Subnet, subnet).is_some();
+    let is_open = |subnet: &Arc<str>| {
+        is_generated(subnet)
+            && stores.abandonment(subnet).is_none()
+            && world.subnet_views.get(subnet).is_some_and(|view| view.invalid.is_none() && !view.deleting)
+            && world.refusal(&pod.namespace, &pod.name, subnet).is_none()
+    };
+    let exists = world.subnet_views.contains_key(former);
+    if exists && (!is_generated(former) || is_open(former)) {
+        return Ok(named);
+    }
+
+    let current: Vec<_> = match provider {
+        keys::DEFAULT_PROVIDER => world.namespace_subnets(&pod.namespace).to_vec(),
+        _ => world.all_of_provider(provider).cloned().collect(),
+    };
+    match current.into_iter().find(is_open) {
+        Some(subnet) => Ok(vec![subnet]),
+        None if exists => Ok(named),
+        None => Err(Error::Blocked(format!(
+            "subnet {former} belonged to a TenantNetwork; the pod waits for that network in namespace {}",
+            pod.namespace
+        ))),
+    }
+}
+
+/// Like [`replacement`], for a stored pod's port that has no address.
+pub(super) fn replacement_of_port(world: &World, port: &Arc<str>, owner: &Owner) -> Option<Replacement> {
+    let (Owner::Pod(namespace, name) | Owner::Attachment(namespace, name, _)) = owner else { return None };
+    if !world.published(port) || world.allocations.has_row(port) {
+        return None;
+    }
+
+    let stored = world.stored_pod(namespace, name)?;
+    let meta = &stored.object.meta;
+    let request = Request { port: port.clone(), avoid: world.node_ips.clone(), ..Request::default() };
+    let asked = match owner {
+        Owner::Attachment(_, _, provider) => {
+            world.attachment_request((&stored.view, meta), provider, None, request)
+        }
+        _ => world.pod_request(&stored.view, meta, request),
+    };
+    let (request, _) = asked.ok()??;
+    replacement(world, &stored.object, owner, &request)
+}
+
+/// Whether a pod has to give up the addresses in its annotations. It does only if it can have others.
+pub(super) fn replacement(world: &World, pod: &Pod, owner: &Owner, request: &Request) -> Option<Replacement> {
+    let meta = &pod.meta;
+    let provider = match owner {
+        Owner::Attachment(_, _, provider) => provider,
+        _ => keys::DEFAULT_PROVIDER,
+    };
+    if !attachments::published(meta, provider) || !is_starting(pod) || pod.meta.deleting_at.is_some() {
+        return None;
+    }
+
+    // A missing grant may still come, and is no reason to give anything up.
+    let without_mac = Request { mac: None, ..request.clone() };
+    let RequestState::Demand(_) = world.admit(owner, demand(&without_mac)) else { return None };
+    let vip = meta.annotations.get(keys::VIP).map(|name| name.trim()).filter(|name| !name.is_empty());
+    if let Some(vip) = vip.filter(|_| provider == keys::DEFAULT_PROVIDER) {
+        let message = format!("the pod takes its address from Vip {vip} again");
+        return Some(Replacement { reason: ADDRESS_REPLACED, message });
+    }
+
+    let RequestState::Refuse(error) = attempt(world, owner, request) else { return None };
+    if is_copy_of_neighbor(world, meta, request) {
+        return None;
+    }
+    let is_served = |request: &Request| matches!(attempt(world, owner, request), RequestState::Demand(_));
+    let error = super::holders::hide(world, &meta.namespace, error);
+    if is_served(&without_mac) {
+        let message = format!("the pod gets a new MAC address instead of its former one: {error}");
+        return Some(Replacement { reason: MAC_REPLACED, message });
+    }
+
+    // Weir wrote no address outside the subnet, but a TenantNetwork may have come back with another CIDR.
+    let is_outside = matches!(error, Error::OutOfRange { .. } | Error::InvalidFamily { .. });
+    if is_outside && !request.subnets.iter().all(|subnet| is_named_like_tenant_subnet(subnet)) {
+        return None;
+    }
+    is_served(&Request { v4: None, v6: None, ..without_mac }).then(|| Replacement {
+        reason: ADDRESS_REPLACED,
+        message: format!("the pod gets new addresses instead of its former ones: {error}"),
+    })
+}
+
+fn demand(request: &Request) -> Box<Demand> {
+    Box::new(Demand { request: request.clone(), from: None })
+}
+
+/// What would become of a request. Nothing changes.
+fn attempt(world: &World, owner: &Owner, request: &Request) -> RequestState {
+    let state = match world.admit(owner, demand(request)) {
+        RequestState::Demand(demand) => world.narrow(owner, demand),
+        other => other,
+    };
+    let RequestState::Demand(demand) = state else { return state };
+    match world.ipam.check(&demand.request) {
+        Ok(()) => RequestState::Demand(demand),
+        Err(error) => RequestState::Refuse(error),
+    }
+}
+
+/// Whether another pod of the namespace has the MAC address. A restored pod would have that one's name and port.
+fn is_copy_of_neighbor(world: &World, pod: &Meta, request: &Request) -> bool {
+    let only_mac = Request { v4: None, v6: None, ..request.clone() };
+    let Err(Error::Conflict { holder, .. }) = world.ipam.check(&only_mac) else { return false };
+    let holder = world.allocations.wanted.get(&holder).and_then(|owner| world.owner_meta(owner));
+    holder.is_some_and(|holder| holder.namespace == pod.namespace)
+}
+
+/// Whether an interface has lost the annotation that marks its address as published.
+pub(super) fn is_withdrawn(old: &Meta, new: &Meta) -> bool {
+    let mut providers = super::project::published_providers(old).chain([keys::DEFAULT_PROVIDER]);
+    old.uid == new.uid
+        && providers.any(|it| attachments::published(old, it) && !attachments::published(new, it))
+}
