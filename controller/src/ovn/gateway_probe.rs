@@ -6,10 +6,12 @@
 //!
 //! Two rules prevent false positives. A node is marked unreachable only if it or another remote node has
 //! replied before, since a firewall may drop all probes. A round in which nothing replies, not even the join
-//! subnet's router, indicates a local fault and is ignored.
+//! subnet's router, indicates a local fault and is ignored. Overload is the job of [`patience`].
 //!
 //! Standby replicas probe too. Otherwise one that takes over from a leader on the failed gateway node would
 //! never have seen that node reply.
+
+mod patience;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -27,6 +29,7 @@ use crate::kube::leader_election::LeaderGuard;
 use crate::telemetry::metrics::{Nodes, Shared};
 use controller_core::model::io::UnreachableNodes;
 use controller_core::model::objects::Subnet;
+use patience::{Delays, PATIENT_MISSES, Patience, SLOW};
 
 /// The daemon's health and metrics port, which must be reachable anyway.
 const PORT: u16 = 10_665;
@@ -110,6 +113,7 @@ struct Records {
     works: bool,
     /// The nodes that carry service links, or did when they became unreachable.
     link_nodes: BTreeSet<Arc<str>>,
+    patience: Patience,
 }
 
 impl Records {
@@ -124,8 +128,12 @@ impl Records {
             for (name, answer) in answers {
                 let record = self.nodes.entry(name.clone()).or_default();
                 if *answer == Reply::Missing {
+                    if self.patience.ignores_misses() {
+                        continue;
+                    }
                     (record.misses, record.hits) = (record.misses.saturating_add(1), 0);
-                    let limit = if self.link_nodes.contains(name) { LINK_MISSES } else { MISSES };
+                    let usual = if self.link_nodes.contains(name) { LINK_MISSES } else { MISSES };
+                    let limit = if self.patience.covers(name) { PATIENT_MISSES } else { usual };
                     record.unreachable |= record.misses >= limit && (record.answered || self.works);
                 } else {
                     (record.misses, record.hits) = (0, record.hits.saturating_add(1));
@@ -170,31 +178,47 @@ async fn is_local(address: IpAddr) -> bool {
     local.await.is_ok_and(|local| local.ip() == address)
 }
 
-async fn any(addresses: &[IpAddr]) -> bool {
-    join_all(addresses.iter().map(|ip| answers(*ip, PORT))).await.contains(&true)
+/// How long the first reply from these addresses takes.
+async fn first_reply(addresses: &[IpAddr]) -> Option<Duration> {
+    let start = Instant::now();
+    let timed = |ip: IpAddr| async move { answers(ip, PORT).await.then(|| start.elapsed()) };
+    join_all(addresses.iter().copied().map(timed)).await.into_iter().flatten().min()
 }
 
-async fn probe(targets: &Targets) -> (BTreeMap<Arc<str>, Reply>, bool) {
-    let node = |(name, addresses): (&Arc<str>, &Vec<IpAddr>)| {
-        let (name, addresses) = (name.clone(), addresses.clone());
-        async move {
-            let own = match addresses.first() {
-                Some(first) => is_local(*first).await,
-                None => false,
-            };
-            let answer = if !any(&addresses).await {
-                Reply::Missing
-            } else if own {
-                Reply::Local
-            } else {
-                Reply::Remote
-            };
-            (name, answer)
-        }
+/// The results of one round of probes.
+#[derive(Default)]
+struct Round {
+    replies: BTreeMap<Arc<str>, Reply>,
+    /// The join subnet's router replied.
+    router: bool,
+    delays: Delays,
+}
+
+async fn probe_node(addresses: &[IpAddr]) -> (Reply, Option<Duration>) {
+    let own = match addresses.first() {
+        Some(first) => is_local(*first).await,
+        None => false,
     };
-    let nodes = join_all(targets.nodes.iter().map(node));
-    let (nodes, router) = futures::join!(nodes, any(&targets.router));
-    (nodes.into_iter().collect(), router)
+    match first_reply(addresses).await {
+        None => (Reply::Missing, None),
+        time if own => (Reply::Local, time),
+        time => (Reply::Remote, time),
+    }
+}
+
+async fn probe(targets: &Targets) -> Round {
+    let nodes = join_all(targets.nodes.values().map(|addresses| probe_node(addresses)));
+    let both = futures::future::join(nodes, first_reply(&targets.router));
+    let ((nodes, router), stalled) = patience::watch_for_stalls(both).await;
+
+    let is_slow = |time: Option<Duration>| time.is_some_and(|time| time >= SLOW);
+    let delays = Delays { stalled, router: is_slow(router), ..Delays::default() };
+    let mut round = Round { router: router.is_some(), delays, ..Round::default() };
+    for (name, (reply, time)) in targets.nodes.keys().zip(nodes) {
+        round.replies.insert(name.clone(), reply);
+        round.delays.nodes.extend(is_slow(time).then(|| name.clone()));
+    }
+    round
 }
 
 /// Probes until `stop`. `join` is the name of the join subnet.
@@ -222,10 +246,10 @@ pub async fn run(
             Some(nodes) => shared.with_subnets(|all| targets(all.values(), probed, &nodes, &join)),
             None => Targets::default(),
         };
-        let (answers, router) =
-            if targets.nodes.is_empty() { Default::default() } else { probe(&targets).await };
+        let round = if targets.nodes.is_empty() { Round::default() } else { probe(&targets).await };
         let before = records.unreachable();
-        let Some(unreachable) = records.round(&answers, router) else { continue };
+        records.patience.note(round.delays);
+        let Some(unreachable) = records.round(&round.replies, round.router) else { continue };
         let leading = guard.valid();
         for node in unreachable.difference(&before) {
             warn!(%node, leading, "gateway node is unreachable, failing over; check its OVS and tunnels");
@@ -309,6 +333,44 @@ mod tests {
         assert_eq!(round(&mut records, &two, false), None);
         assert_eq!(round(&mut records, &two, false), None);
         assert_eq!(round(&mut records, &two, false), Some(vec!["b".to_owned()]));
+    }
+
+    /// The number of misses in a row after which `b`, which carries a link, is unreachable.
+    fn misses_until_failover(records: &mut Records) -> Option<u32> {
+        records.follow_links(&["b".into()].into());
+        (1..100).find(|_| {
+            records.patience.note(Delays::default());
+            round(records, &[("b", Reply::Missing)], true).is_some()
+        })
+    }
+
+    #[rstest::rstest]
+    #[case::nothing(Delays::default(), LINK_MISSES)]
+    #[case::the_controller(Delays { stalled: true, ..Delays::default() }, PATIENT_MISSES)]
+    #[case::the_local_switch(Delays { router: true, ..Delays::default() }, PATIENT_MISSES)]
+    #[case::the_node(Delays { nodes: ["b".into()].into(), ..Delays::default() }, PATIENT_MISSES)]
+    #[case::another_node(Delays { nodes: ["c".into()].into(), ..Delays::default() }, LINK_MISSES)]
+    fn a_node_gets_more_time_after_something_was_slow(#[case] delays: Delays, #[case] misses: u32) {
+        let mut records = Records::default();
+        records.patience.note(delays);
+        round(&mut records, &[("b", Reply::Remote)], true);
+        assert_eq!(misses_until_failover(&mut records), Some(misses));
+
+        for _ in 0..HITS {
+            records.patience.note(Delays::default());
+            round(&mut records, &[("b", Reply::Remote)], true);
+        }
+        assert_eq!(misses_until_failover(&mut records), Some(LINK_MISSES), "the delay is forgotten");
+    }
+
+    #[test]
+    fn a_stalled_controller_takes_no_node_for_dead() {
+        let mut records = Records::default();
+        round(&mut records, &[("b", Reply::Remote)], true);
+        for _ in 0..3 * PATIENT_MISSES {
+            records.patience.note(Delays { stalled: true, ..Delays::default() });
+            assert_eq!(round(&mut records, &[("b", Reply::Missing)], true), None);
+        }
     }
 
     #[test]

@@ -66,6 +66,8 @@ struct Port {
     tried: usize,
     /// The working gateway from which the port returned to the first.
     well: Option<FailoverState>,
+    /// The state that the rows still show after a move. The new gateway's time starts when they change.
+    unwritten: Option<FailoverState>,
     /// Attempts in a row that failed.
     failures: u32,
 }
@@ -83,6 +85,27 @@ impl Port {
     /// The port moves.
     fn pass_on(&mut self, to: FailoverState, now: u64) {
         (self.state, self.raise, self.heard, self.moved_at) = (to, None, false, Some(now));
+    }
+
+    /// Like [`Port::evaluate`], given the state that the rows show. A slow controller or database must not use up a
+    /// gateway's time before it has the port.
+    fn evaluate_with_rows(&mut self, now: u64, shown: FailoverState, others: &[Arc<str>], cut: bool) {
+        if self.unwritten.is_some() {
+            self.moved_at = Some(now);
+            self.raise = None;
+            self.unwritten.take_if(|former| *former != shown);
+        }
+
+        let before = self.state.clone();
+        self.evaluate(now, others, cut);
+        if self.state != before {
+            let has_moved = before != FailoverState::Unknown && self.state != shown;
+            self.unwritten = has_moved.then_some(shown);
+        }
+        if self.unwritten.is_some() {
+            self.ends_at = None;
+            self.raise = None;
+        }
     }
 
     /// `others` are the remaining gateways in order. `cut` means that the peer on the first gateway's own
@@ -358,8 +381,9 @@ impl World {
             self.sessions.follow_rows(&name, now_ms);
             let others = self.sessions.others(&name);
             let cut = self.is_cut(&name);
+            let (_, shown) = self.sessions.published(&name);
             if let Some(port) = self.sessions.ports.get_mut(&name) {
-                port.evaluate(now_ms, &others, cut);
+                port.evaluate_with_rows(now_ms, shown, &others, cut);
                 if port.sessions.is_empty() {
                     self.sessions.ports.remove(&name);
                 }

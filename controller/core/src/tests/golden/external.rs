@@ -11,6 +11,7 @@ use super::{cluster, restart};
 use crate::compile::rows::GATEWAYS_OPTION;
 use crate::compile::tests::fake::Families;
 use crate::model::compiled::{Kind, ObjectRef};
+use crate::model::io::Input;
 use crate::tests::sim::Bench;
 
 pub(super) fn eip(name: &str) -> ObjectRef {
@@ -459,6 +460,26 @@ fn the_third_gateway_is_tried_when_only_uplinks_fail() {
 }
 
 /// Each missing or conflicting object is named, and the VPC recovers once it is fixed.
+#[test]
+fn a_gateways_time_starts_when_a_slow_controller_has_given_it_the_port() {
+    let mut bench = made();
+    super::add_node(&mut bench, Families::V4, "n-3", 20);
+    label(&mut bench, &["n-3"]);
+    let has_skipped_the_second = |bench: &Bench| priorities(bench).values().any(|priority| *priority == 102);
+    set_bfd_status(&mut bench, &[("172.18.0.11", "up"), ("172.18.0.12", "up")]);
+
+    // The controller decides to move the port, and its transaction takes six seconds.
+    let down = Operation::update("BFD").column("status", Column::optional(Some("down")));
+    let (_, changes) = bench.db.execute(&[down.build()]);
+    bench.input(0, Input::NbChanged { replica: bench.db.replica(), changes });
+    bench.later(6_000);
+    assert!(priorities(&bench).values().any(|priority| *priority == 95));
+    assert!(!has_skipped_the_second(&bench));
+
+    bench.later(5_000);
+    assert!(has_skipped_the_second(&bench));
+}
+
 #[test]
 fn missing_prerequisites_are_reported() {
     let mut bench = two_nodes();
