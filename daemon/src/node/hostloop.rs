@@ -408,7 +408,7 @@ impl HostLoop {
         {
             inputs = now;
         }
-        routes.begin(&gateway.exclusions, &inputs, &observed.routes).await;
+        routes.begin(&mut gateway.exclusions, &inputs, &observed.routes).await;
         let mut report = gateway.apply(&observed, &inputs).await;
         report.problems.extend(routes.problems(&gateway.exclusions, &inputs));
         if let Err(error) = self.guard_tunnels(guard, &inputs).await {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crds::protected::Role;
 use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::trials::Trials;
@@ -12,9 +13,19 @@ use crate::gateway::{Exclusions, HostRoute, Inputs};
 use crate::host::netlink::{self, MAIN_TABLE, Netlink, Route};
 use crate::ovs::OVN0;
 
+/// A route on trial.
+#[derive(Clone, Serialize, Deserialize)]
+struct NewRoute {
+    #[serde(flatten)]
+    route: HostRoute,
+    /// The narrower routes that served its pods before. They stay until the trial ends.
+    #[serde(default)]
+    replaces: Vec<IpNet>,
+}
+
 pub(in crate::node) struct RouteGuard {
     known: watch::Receiver<Known>,
-    trials: Trials<IpNet, HostRoute>,
+    trials: Trials<IpNet, NewRoute>,
     /// Restoring one of these routes is no trial, since pods may be running behind it.
     installed: BTreeSet<IpNet>,
 }
@@ -40,18 +51,24 @@ impl RouteGuard {
         Exclusions {
             addresses: servers.map(|it| it.ip).collect(),
             routes: self.trials.withheld().copied().collect(),
+            replaced: self.replaced(),
         }
     }
 
-    /// Journals the routes that a pass with these exclusions is about to add.
+    fn replaced(&self) -> BTreeSet<IpNet> {
+        self.trials.unproven().flat_map(|(_, new)| &new.replaces).copied().collect()
+    }
+
+    /// Journals the routes that a pass with these exclusions is about to add, and makes it keep those that they replace.
     pub(in crate::node) async fn begin(
         &mut self,
-        exclusions: &Exclusions,
+        exclusions: &mut Exclusions,
         inputs: &Inputs,
         present: &[Route],
     ) {
         let Some(join) = &inputs.join else { return };
         let cidrs = Vec::from_iter(inputs.subnets.iter().flat_map(|subnet| &subnet.cidrs));
+        self.installed.extend(self.replaced());
         self.trials.end(|route| !cidrs.iter().any(|cidr| cidr.contains(route)));
         let main = present.iter().filter(|route| route.table == MAIN_TABLE);
         let existing = BTreeSet::from_iter(main.clone().map(|route| route.destination));
@@ -64,8 +81,18 @@ impl RouteGuard {
                 || self.installed.iter().any(|net| net.contains(&route.destination));
             !route.join && !route.only_kept && !is_known
         });
+
+        let trials = new.into_iter().map(|route| (route.destination, self.new_route(route))).collect();
         self.installed.retain(|route| wanted.contains(route));
-        self.trials.begin(new.into_iter().map(|route| (route.destination, route)).collect()).await;
+        self.trials.begin(trials).await;
+        exclusions.replaced = self.replaced();
+    }
+
+    fn new_route(&self, route: HostRoute) -> NewRoute {
+        let is_proven = |net: &IpNet| self.trials.unproven().all(|(key, _)| key != net);
+        let inside = self.installed.iter().filter(|net| route.destination.contains(*net));
+        let replaces = inside.copied().filter(is_proven).collect();
+        NewRoute { route, replaces }
     }
 
     /// Removes those of the new routes that cut the node off.
@@ -76,13 +103,13 @@ impl RouteGuard {
             self.trials.end(|route| due.binary_search_by_key(route, |(key, _)| *key).is_ok());
             return Ok(());
         }
-        for (_, route) in &due {
-            host.delete_route(&route.to_netlink()).await?;
+        for (_, new) in &due {
+            host.delete_route(&new.route.to_netlink()).await?;
         }
         let mut recovered = self.trials.api_answers(first).await;
         // Adding each route again finds the harmful ones, and rules out an outage that has just ended.
-        for (key, route) in &due {
-            let route = route.to_netlink();
+        for (key, new) in &due {
+            let route = new.route.to_netlink();
             host.replace_route(&route).await?;
             if recovered {
                 if self.trials.api_answers(key).await {
@@ -141,5 +168,25 @@ impl RouteGuard {
             }
         }
         problems
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_journal_of_an_earlier_release_opens() {
+        let folder = tempfile::tempdir().unwrap();
+        let journal = r#"{"192.0.2.0/24": {
+            "undo": {"destination": "192.0.2.0/24", "gateway": "100.64.0.1", "source": null, "link": 7, "join": false,
+                "only_kept": false},
+            "servers": [], "withheld": false, "due": 0, "pause": 0}}"#;
+        std::fs::write(folder.path().join("trials-routes.json"), journal).unwrap();
+
+        let guard = RouteGuard::new(&ApiPath::new(String::new(), Some(folder.path().into())));
+        let due = guard.trials.due();
+        assert_eq!(due.len(), 1);
+        assert_eq!(due[0].1.route.gateway, Some([100, 64, 0, 1].into()));
     }
 }

@@ -103,6 +103,16 @@ impl<K: Ord + Clone + Serialize + DeserializeOwned, U: Clone + Serialize + Deser
         due.map(|(key, trial)| (key.clone(), trial.undo.clone())).collect()
     }
 
+    /// The changes whose trials have not ended, whether they are in place or not.
+    pub(in crate::node) fn unproven(&self) -> impl Iterator<Item = (&K, &U)> {
+        self.all.iter().map(|(key, trial)| (key, &trial.undo))
+    }
+
+    /// How to undo a change that is on trial and has not been undone.
+    pub(in crate::node) fn in_place(&self, key: &K) -> Option<&U> {
+        self.all.get(key).filter(|trial| !trial.withheld).map(|trial| &trial.undo)
+    }
+
     /// The changes that must not be made now.
     pub(in crate::node) fn withheld(&self) -> impl Iterator<Item = &K> {
         self.all.iter().filter(|(_, trial)| trial.withheld && trial.due > now()).map(|(key, _)| key)
