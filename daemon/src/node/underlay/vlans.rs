@@ -159,6 +159,27 @@ impl Underlay {
         Ok(found)
     }
 
+    /// The VLAN links that [`Self::vlans`] would keep as ports, by ID.
+    pub(super) async fn planned_vlans(
+        &self,
+        desired: &DesiredNetwork,
+        nic: &Link,
+        journal: &Journal,
+    ) -> Result<BTreeMap<u16, String>, StepError> {
+        if desired.vlan_interfaces.is_empty() && !desired.preserve_vlans {
+            return Ok(BTreeMap::new());
+        }
+
+        let links = self.vlan_links().await?;
+        let on_nic: Vec<(String, u16)> = links
+            .into_iter()
+            .filter(|(_, vlan)| vlan.parent == nic.index && vlan.plain)
+            .map(|(link, vlan)| (link.name, vlan.id))
+            .collect();
+        // Names of other links are for `vlans` to refuse.
+        wanted(desired, &on_nic, &BTreeSet::new(), &journal.vlans)
+    }
+
     /// Reconciles the VLAN ports; those no longer desired become links again.
     pub(super) async fn vlans(
         &self,
