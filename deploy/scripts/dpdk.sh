@@ -7,9 +7,11 @@
 dpdk_folder=${DPDK_CONFIG_DIR:-/opt/ovs-config}
 tunnel_bridge=${DPDK_TUNNEL_BRIDGE:-br-phy}
 
-# Prints the KEY=VALUE lines of the input, without comments, quotes and the parentheses of a shell array.
+# Prints the KEY=VALUE lines of the input, without comments, quotes and the parentheses of a shell array. Other
+# parentheses stay, such as those of --lcores=(0,1)@(2,3).
 settings() {
-    sed -n -E "s/(^|[[:space:]])#.*//; s/[\"'()\r]//g; s/[[:space:]]+\$//
+    sed -n -E "s/(^|[[:space:]])#.*//; s/[\"'\r]//g
+        s/^([^=]*=)[[:space:]]*\((([^()]|\([^()]*\))*)\)[[:space:]]*\$/\1\2/; s/[[:space:]]+\$//
         s/^[[:space:]]*(export[[:space:]]+)?([A-Za-z0-9_-]+)[[:space:]]*=[[:space:]]*/\2=/p"
 }
 
@@ -36,9 +38,26 @@ configure_dpdk() {
     echo "$lines" | while IFS='=' read -r key setting; do
         $vsctl set Open_vSwitch . "other_config:$key=\"$setting\""
     done
-    add_dpdk_nics
+    if add_dpdk_nics; then
+        choose_tunnel_address
+    elif [ -n "$(dpdk_ports)" ]; then
+        say "ovs-dpdk-config is ignored: $tunnel_bridge keeps its NICs and its address"
+        tunnel_address=$(value Open_vSwitch . external_ids:weir-dpdk-address)
+        [ -n "$tunnel_address" ] || choose_tunnel_address
+    else
+        return 1
+    fi
 }
 
+dpdk_ports() {
+    $vsctl br-exists "$tunnel_bridge" || return 0
+    for port in $($vsctl list-ports "$tunnel_bridge"); do
+        first=$(value Port "$port" interfaces | tr -d '[]' | cut -d , -f 1)
+        [ "$(value Interface "$first" type)" != dpdk ] || echo "$port"
+    done
+}
+
+# Replaces the ports in one transaction, so a mistake changes nothing.
 # Without DPDK_DEV, the daemon moves a kernel NIC into the bridge instead.
 add_dpdk_nics() {
     # A comma separates PCI addresses, and also a device's arguments.
@@ -48,12 +67,9 @@ add_dpdk_nics() {
     set -- --may-exist add-br "$tunnel_bridge" \
         -- set Bridge "$tunnel_bridge" datapath_type=netdev fail_mode=standalone \
         -- set Port "$tunnel_bridge" "tag=${tag:-[]}"
-    if $vsctl br-exists "$tunnel_bridge"; then
-        for port in $($vsctl list-ports "$tunnel_bridge"); do
-            first=$(value Port "$port" interfaces | tr -d '[]' | cut -d , -f 1)
-            [ "$(value Interface "$first" type)" != dpdk ] || $vsctl del-port "$tunnel_bridge" "$port"
-        done
-    fi
+    for port in $(dpdk_ports); do
+        set -- "$@" -- del-port "$tunnel_bridge" "$port"
+    done
     names=$(seq -f dpdk%g 0 $(($(echo "$devices" | wc -w) - 1)))
     bond=$(nic_setting BOND_TYPE)
     # shellcheck disable=SC2086 # One argument for each name.
@@ -74,10 +90,26 @@ add_dpdk_nics() {
     $vsctl "$@"
 }
 
+# Sets `tunnel_address`, and removes the address of the last start if it differs: the bridge's interface outlives the pod.
+choose_tunnel_address() {
+    earlier=$(value Open_vSwitch . external_ids:weir-dpdk-address)
+    tunnel_address=$(nic_setting ENCAP_IP)
+    if [ -n "$tunnel_address" ] && ! ip address show to "$tunnel_address" > /dev/null; then
+        say "ENCAP_IP=$tunnel_address is ignored: it must be an address with its prefix length"
+        tunnel_address=$earlier
+    fi
+    [ "$tunnel_address" != "$earlier" ] || return 0
+
+    if [ -n "$earlier" ] && ip address delete "$earlier" dev "$tunnel_bridge" 2> /dev/null; then
+        say "removed the earlier ENCAP_IP $earlier from $tunnel_bridge"
+    fi
+    $vsctl set Open_vSwitch . "external_ids:weir-dpdk-address=\"$tunnel_address\""
+}
+
 # The bridge's interface appears some time after ovs-vswitchd starts, and may lose its address when that restarts.
 keep_tunnel_address() {
-    address=$(nic_setting ENCAP_IP)
-    [ -n "$address" ] && [ -e "/sys/class/net/$tunnel_bridge" ] || return 0
-    ip -o address show dev "$tunnel_bridge" to "${address%/*}" | grep -q . || ip address add "$address" dev "$tunnel_bridge"
+    [ -n "$tunnel_address" ] && ip link show dev "$tunnel_bridge" > /dev/null 2>&1 || return 0
+    ip -o address show dev "$tunnel_bridge" to "${tunnel_address%/*}" | grep -q . \
+        || ip address add "$tunnel_address" dev "$tunnel_bridge"
     ip link set "$tunnel_bridge" up
 }
