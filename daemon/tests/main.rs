@@ -5,6 +5,7 @@
 mod accepted_spec;
 mod cleanup;
 mod cnitool;
+mod dpdk_start;
 mod drift;
 mod drift_ovs;
 mod external_port;
@@ -15,6 +16,7 @@ mod kernel;
 mod limits;
 mod limits_drift;
 mod limits_node;
+mod lockout;
 mod mtu;
 mod netlink;
 mod node_compat;

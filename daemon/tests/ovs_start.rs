@@ -9,7 +9,7 @@ use ovsdb::testing::real::Server;
 use crate::support::underlay::sh;
 use crate::support::{command_line, new_namespace};
 
-fn vsctl(server: &Server) -> String {
+pub(crate) fn vsctl(server: &Server) -> String {
     let command = server.root().command("usr/bin/ovs-vsctl", server.directory()).unwrap();
     format!("{} --db=unix:{} --no-wait --timeout=30", command_line(&command), server.socket().display())
 }
