@@ -13,7 +13,7 @@ use host::netlink::{Netfilter, Netlink};
 use host::sys::{FolderWatch, PacketSocket};
 use tokio::time::{Instant, sleep_until};
 
-use crate::bfd::Bfd;
+use crate::bfd::{Bfd, PeerState};
 use crate::files::{self, Files, Settings};
 use crate::flows::Mappings;
 use crate::frr::Frr;
@@ -42,7 +42,7 @@ pub(crate) async fn run(directory: &Path, frr: &Frr, bfd: &Bfd) -> Result<()> {
         stale_flows: true,
         announcements: None,
     };
-    let mut taken = bfd.taken();
+    let mut verdicts = bfd.verdicts();
     let mut reported = None;
     loop {
         let loaded = agent.load(directory).await;
@@ -61,7 +61,7 @@ pub(crate) async fn run(directory: &Path, frr: &Frr, bfd: &Bfd) -> Result<()> {
             tokio::select! {
                 biased;
                 () = changed() => break,
-                _ = taken.changed() => {
+                _ = verdicts.changed() => {
                     // Another replica may have announced the EIPs meanwhile.
                     agent.announcements = None;
                     break;
@@ -115,9 +115,11 @@ impl Agent {
         let mut interfaces = Interfaces::read(&self.netlink, settings.networks.len()).await?;
         interfaces.check(config)?;
         bfd.configure(settings.bfd.as_ref(), config, &interfaces);
-        let is_active = config
-            .active
-            .is_none_or(|active| interfaces.is_internal(active) || bfd.taken().borrow().contains(&active));
+        let active_peer = config.active.filter(|ip| !interfaces.is_internal(*ip)).map(|ip| bfd.state_of(ip));
+        // EIPs outlive the container, and may be from a takeover. They stay until the active replica answers.
+        let is_holding = active_peer == Some(PeerState::Unknown) && interfaces.has_eips();
+        let is_active = is_holding || active_peer.is_none_or(|state| state == PeerState::TakenOver);
+
         // The filter comes before forwarding is enabled, and a mapping before its EIP answers.
         self.stale_flows |= table.reconcile(&self.netfilter).await?;
         let mut added = Vec::new();
@@ -137,7 +139,10 @@ impl Agent {
         }
         let pending = self.announcements.get_or_insert_default();
         pending.extend(added.into_iter().map(|address| (address, ANNOUNCEMENTS)));
-        interfaces.announce(&self.frames, |address| pending.contains_key(&address));
+        // The active replica may have the EIPs too. The next verdict starts the announcements again.
+        if !is_holding {
+            interfaces.announce(&self.frames, |address| pending.contains_key(&address));
+        }
         pending.values_mut().for_each(|left| *left -= 1);
         pending.retain(|_, left| *left > 0);
 

@@ -80,6 +80,10 @@ impl Interfaces {
         self.internal_addresses.iter().any(|net| net.addr() == address)
     }
 
+    pub(crate) fn has_eips(&self) -> bool {
+        !self.eips.is_empty()
+    }
+
     /// The pod's own address on the first external network, or else an EIP there.
     pub(crate) fn source(&self, ipv4: bool) -> Option<IpAddr> {
         self.outside()

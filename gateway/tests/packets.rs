@@ -429,3 +429,37 @@ fn each_eip_uses_its_own_external_network() {
         .sh("ip -o address show ext1 scope global; ip rule; ip -6 rule; ip route show table all");
     assert!(!left.contains("203.0.113.") && !left.contains("lookup 110"), "{left}");
 }
+
+#[test]
+fn a_restarted_replica_keeps_the_eips_until_the_active_one_answers() {
+    const PEER_MAC: &str = "02:00:00:00:00:03";
+    let with_active = |address: &str| {
+        let mut config = config(nat);
+        config["active"] = json!(address);
+        config
+    };
+    let group = json!({"replicas": [
+        {"addresses": ["10.0.0.3"], "mac": PEER_MAC, "serving": true},
+        {"addresses": ["10.0.0.2"], "mac": "02:00:00:00:00:02", "serving": true},
+    ]});
+
+    // As after a takeover, the pod has the EIPs although its configuration names the other replica.
+    let mut network = Network::with(&with_active("10.0.0.2"));
+    network.stop();
+    network.write(&with_active("10.0.0.3").to_string());
+    network.write_file(crds::gateway::bfd::CONFIG_KEY, &group);
+
+    network.start_without_bfdd();
+    eventually("the replica takes over", || {
+        let log = network.log();
+        assert!(!log.contains("removed the EIP"));
+        log.contains("answering for the failed replicas {10.0.0.3}")
+    });
+    check_nat(&network);
+    assert!(!network.log().contains("removed the EIP"));
+
+    network
+        .router
+        .sh(&format!("ip link set gateway address {PEER_MAC}; ip address add 10.0.0.3/24 dev gateway"));
+    eventually("the EIPs are given back", || !network.gateway.sh("ip address").contains("192.0.2.10/"));
+}

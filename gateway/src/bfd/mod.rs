@@ -50,13 +50,33 @@ impl Member {
     }
 }
 
+/// What this replica has found out about the others.
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct Verdict {
+    /// The addresses of other replicas that this one has taken over.
+    taken: BTreeSet<IpAddr>,
+    /// The first addresses of those that have neither answered nor failed yet.
+    unknown: BTreeSet<IpAddr>,
+}
+
+/// The state of another replica.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum PeerState {
+    /// It has failed, and this replica answers for it.
+    TakenOver,
+    /// It may have failed before this process started.
+    Unknown,
+    /// It works, or is not this replica's to take over.
+    LeftAlone,
+}
+
 #[derive(Default)]
 pub(crate) struct Bfd {
     member: watch::Sender<Option<Member>>,
     /// The peers whose sessions are up.
     up: watch::Sender<BTreeSet<IpAddr>>,
-    /// The addresses of other replicas that this one has taken over. It is also sent when a peer returns.
-    taken: watch::Sender<BTreeSet<IpAddr>>,
+    /// `None` until the peers are watched. It is also sent when a peer returns.
+    verdict: watch::Sender<Option<Verdict>>,
 }
 
 impl Bfd {
@@ -71,8 +91,18 @@ impl Bfd {
         self.member.send_if_modified(|old| std::mem::replace(old, member.clone()) != member);
     }
 
-    pub(crate) fn taken(&self) -> watch::Receiver<BTreeSet<IpAddr>> {
-        self.taken.subscribe()
+    pub(crate) fn verdicts(&self) -> watch::Receiver<Option<Verdict>> {
+        self.verdict.subscribe()
+    }
+
+    /// The state of the replica with this first address.
+    pub(crate) fn state_of(&self, address: IpAddr) -> PeerState {
+        match &*self.verdict.borrow() {
+            Some(verdict) if verdict.taken.contains(&address) => PeerState::TakenOver,
+            Some(verdict) if verdict.unknown.contains(&address) => PeerState::Unknown,
+            None if self.member.borrow().is_some() => PeerState::Unknown,
+            _ => PeerState::LeftAlone,
+        }
     }
 
     /// Never returns. Failures are logged, and the gateway works on without BFD.
@@ -86,13 +116,15 @@ impl Bfd {
             let member = members.borrow_and_update().clone();
             match member {
                 None => drop(members.changed().await),
-                Some(member) => {
-                    if let Err(error) = self.watch_peers(member).await {
+                Some(member) => match self.watch_peers(member).await {
+                    Ok(()) => drop(self.verdict.send_replace(None)),
+                    Err(error) => {
                         tracing::warn!("failed to watch the other replicas: {error:#}");
                         sleep(RETRY).await;
+                        // Without a way to hear the active replica, this one must not keep the EIPs.
+                        self.verdict.send_replace(Some(Verdict::default()));
                     }
-                    self.taken.send_replace(BTreeSet::new());
-                }
+                },
             }
         }
     }
@@ -123,12 +155,14 @@ impl Bfd {
                 peers.hear_witness(now);
             }
             let taken = peers.to_take(&member, now);
-            let has_changed = taken != *self.taken.borrow();
-            if has_changed {
+            let verdict = Some(Verdict { taken: taken.clone(), unknown: peers.unknown(now) });
+            let earlier = self.verdict.borrow().clone();
+            let has_changed = verdict != earlier;
+            if taken != earlier.unwrap_or_default().taken {
                 tracing::info!("answering for the failed replicas {taken:?}");
             }
             if has_changed || has_new_sessions {
-                self.taken.send_replace(taken.clone());
+                self.verdict.send_replace(verdict);
                 next_announcement = now;
             }
             let is_due = now >= next_announcement;

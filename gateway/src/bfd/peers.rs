@@ -2,6 +2,9 @@
 //!
 //! The end of a session is not proof: a NetworkPolicy can block BFD, and a pod keeps forwarding while its container
 //! restarts. So the peer must also stay silent when it is asked for its address.
+//!
+//! A peer may also have failed before this process started. So a serving peer whose session has never been up is asked
+//! too, and gets more time to answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -15,12 +18,15 @@ use super::Member;
 const CONFIRMATION: Duration = Duration::from_millis(100);
 /// A peer that has answered without a session counts as alive for this long.
 const SILENCE: Duration = Duration::from_secs(3);
+/// The time that a peer has to answer if its session has never been up. Its node may not know a new pod yet.
+const FIRST_ANSWER: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 struct Peer {
     mac: Option<Mac>,
     is_up: bool,
-    /// When its session ended. A session that has never been up says nothing.
+    was_up: bool,
+    /// When its session ended or, if that has never been up, when it was first seen serving.
     down_since: Option<Instant>,
     /// When it was last heard since then.
     heard: Option<Instant>,
@@ -28,7 +34,14 @@ struct Peer {
 
 impl Peer {
     fn is_alive(&self, now: Instant) -> bool {
-        self.is_up || self.heard.is_some_and(|heard| now < heard + SILENCE)
+        self.is_up || self.heard.is_some_and(|heard| now < heard + SILENCE) || self.is_unknown(now)
+    }
+
+    /// Whether it has not been heard yet, but still has time.
+    fn is_unknown(&self, now: Instant) -> bool {
+        !self.was_up
+            && self.heard.is_none()
+            && self.down_since.is_some_and(|since| now < since + FIRST_ANSWER)
     }
 }
 
@@ -52,7 +65,11 @@ impl Peers {
             let mut peer = known.unwrap_or(Peer { mac, ..Peer::default() });
             let is_up = up.contains(address);
             if is_up != peer.is_up {
-                peer = Peer { mac, is_up, down_since: (!is_up).then_some(now), heard: None };
+                peer = Peer { mac, is_up, was_up: true, down_since: (!is_up).then_some(now), heard: None };
+            }
+            // A pod that is still starting must not find its address taken.
+            if !is_up && replica.serving {
+                peer.down_since.get_or_insert(now);
             }
             self.peers.insert(*address, peer);
         }
@@ -70,9 +87,14 @@ impl Peers {
         self.witness_heard = Some(now);
     }
 
-    /// The peers whose sessions have ended.
+    /// The peers that should have a session, but have none.
     pub(super) fn without_session(&self) -> impl Iterator<Item = IpAddr> {
         self.peers.iter().filter(|(_, peer)| peer.down_since.is_some()).map(|(address, _)| *address)
+    }
+
+    /// The peers that have neither answered nor failed yet.
+    pub(super) fn unknown(&self, now: Instant) -> BTreeSet<IpAddr> {
+        self.peers.iter().filter(|(_, peer)| peer.is_unknown(now)).map(|(address, _)| *address).collect()
     }
 
     /// Whether a session has just ended.
@@ -119,12 +141,17 @@ mod tests {
         [10, 0, 0, host].into()
     }
 
-    /// Replica `own` of three, whose sessions with the others were up.
-    fn replica(own: u8, start: Instant) -> (Member, Peers) {
+    /// Replica `own` of three.
+    fn member(own: u8) -> Member {
         let replicas = [1, 2, 3]
             .map(|host| json!({"addresses": [ip(host)], "mac": format!("02:00:00:00:00:0{host}"), "serving": true}));
         let group = serde_json::from_value(json!({"replicas": replicas})).unwrap();
-        let member = Member { group, addresses: vec![ip(own)], internal: (1, [0; 6]), witness: None };
+        Member { group, addresses: vec![ip(own)], internal: (1, [0; 6]), witness: None }
+    }
+
+    /// Replica `own` of three, whose sessions with the others were up.
+    fn replica(own: u8, start: Instant) -> (Member, Peers) {
+        let member = member(own);
         let mut peers = Peers::default();
         peers.update(&member, &BTreeSet::new(), start);
         assert!(peers.to_take(&member, start + SILENCE).is_empty(), "no session has been up");
@@ -153,6 +180,41 @@ mod tests {
         peers.hear([2, 0, 0, 0, 0, 1], start + CONFIRMATION);
         assert!(peers.to_take(&member, start + SILENCE).is_empty());
         assert_eq!(peers.to_take(&member, start + 2 * SILENCE), [ip(1)].into());
+    }
+
+    #[test]
+    fn a_restarted_replica_takes_over_from_a_peer_that_never_answers() {
+        let start = Instant::now();
+        let end = start + FIRST_ANSWER;
+        for (own, other, expected) in [(2, 3, vec![ip(1)]), (3, 2, vec![])] {
+            let member = member(own);
+            let mut peers = Peers::default();
+            peers.update(&member, &BTreeSet::new(), start);
+            assert_eq!(peers.without_session().count(), 2);
+
+            peers.hear([2, 0, 0, 0, 0, other], end - CONFIRMATION);
+            assert_eq!(peers.unknown(end - CONFIRMATION), [ip(1)].into());
+            assert!(peers.to_take(&member, end - CONFIRMATION).is_empty());
+
+            assert!(peers.unknown(end).is_empty());
+            assert_eq!(peers.to_take(&member, end).into_iter().collect::<Vec<_>>(), expected);
+        }
+    }
+
+    #[test]
+    fn a_peer_that_is_still_starting_keeps_its_address() {
+        let start = Instant::now();
+        let later = start + 2 * FIRST_ANSWER;
+        let mut member = member(1);
+        let mut peers = Peers::default();
+
+        member.group.replicas[2].serving = false;
+        peers.update(&member, &[ip(2)].into(), start);
+        assert!(peers.to_take(&member, later).is_empty());
+
+        member.group.replicas[2].serving = true;
+        peers.update(&member, &[ip(2)].into(), later);
+        assert!(peers.to_take(&member, later + SILENCE).is_empty());
     }
 
     #[test]

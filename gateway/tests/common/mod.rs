@@ -242,10 +242,14 @@ impl Network {
     }
 
     pub(crate) fn apply_file(&self, name: &str, content: &Value) {
+        self.write_file(name, content);
+        self.wait_ready();
+    }
+
+    pub(crate) fn write_file(&self, name: &str, content: &Value) {
         let draft = self.directory.path().join("draft");
         fs::write(&draft, content.to_string()).unwrap();
         fs::rename(draft, self.directory.path().join(name)).unwrap();
-        self.wait_ready();
     }
 
     pub(crate) fn remove_config(&self) {
@@ -259,7 +263,17 @@ impl Network {
     }
 
     pub(crate) fn start(&mut self) {
-        let mut command = Command::new(PROGRAM);
+        self.spawn(Command::new(PROGRAM));
+    }
+
+    /// Starts an agent that cannot start `bfdd`, so that no BFD session comes up.
+    pub(crate) fn start_without_bfdd(&mut self) {
+        let mut command = Command::new("unshare");
+        command.args(["--mount", "sh", "-ec", r#"mount -t tmpfs -o ro none /run; exec "$0" "$@""#, PROGRAM]);
+        self.spawn(command);
+    }
+
+    fn spawn(&mut self, mut command: Command) {
         command.arg("--config-directory").arg(self.directory.path());
         command.stderr(fs::File::create(self.log_file()).unwrap());
         self.agent = Some(self.gateway.0.run(move || command.spawn()).unwrap().unwrap());
