@@ -76,6 +76,51 @@ impl Settings {
         [vlan, rate, self.mac.map(|mac| VfSetting::Mac(Mac(mac)))].into_iter().flatten()
     }
 
+    /// Keeps what the other plugin has set and these settings do not name. Returns a warning for each value that they
+    /// override.
+    fn merge(&mut self, present: &[VfSetting], subnet: &SubnetView) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for setting in present {
+            match *setting {
+                VfSetting::Vlan(id, priority) => warnings.extend(self.merge_vlan(id, priority, subnet)),
+                VfSetting::Rate(lowest, highest) => warnings.extend(self.merge_rate(lowest, highest)),
+                _ => {}
+            }
+        }
+        warnings
+    }
+
+    fn merge_vlan(&mut self, present: u32, priority: u32, subnet: &SubnetView) -> Option<String> {
+        let (id, _) = self.vlan.filter(|_| present != 0)?;
+        if id == present {
+            // Setting it again would turn an 802.1ad tag into an 802.1Q one.
+            self.vlan = None;
+            return None;
+        }
+
+        self.vlan = Some((id, if id == 0 { 0 } else { priority }));
+        let effect = if id == 0 { "leaves it untagged" } else { "replaces that" };
+        Some(format!(
+            "the virtual function had VLAN {present}, but Vlan {} of subnet {} has the ID {id}, which {effect}: set \
+             the VLAN only in the Subnet or only in the NetworkAttachmentDefinition",
+            subnet.vlan, subnet.name
+        ))
+    }
+
+    fn merge_rate(&mut self, lowest: u32, highest: u32) -> Option<String> {
+        let (_, limit) = self.rate?;
+        self.rate = Some((lowest.min(limit), limit));
+
+        let is_overridden = lowest > limit || (highest != 0 && highest != limit);
+        is_overridden.then(|| {
+            format!(
+                "the virtual function had min_tx_rate {lowest} and max_tx_rate {highest}, but the pod's egress_rate \
+                 sets its limit to {limit} Mbit/s: set the rate only on the pod or only in the \
+                 NetworkAttachmentDefinition"
+            )
+        })
+    }
+
     /// The values in `present` of the settings that this one has.
     fn values_in(&self, present: &[VfSetting]) -> Self {
         let mut values = Self::default();
@@ -137,7 +182,7 @@ impl Plugger {
         subnet: &SubnetView,
     ) -> Result<(), PlugError> {
         self.refuse_restricted(request, "SR-IOV virtual functions").await?;
-        let applied = self.function_settings(request, wanted, subnet)?;
+        let mut applied = self.function_settings(request, wanted, subnet)?;
         if wanted.qos.discipline.is_some() {
             wanted.warnings.push("a virtual function can limit only the traffic that the pod sends".into());
         }
@@ -152,6 +197,7 @@ impl Plugger {
         self.restore_each(|other, _| other == address).await?;
         let function = Function::find(&self.host.netlink, address).await?;
         let present = self.host.netlink.vf_settings(function.link, function.number).await.map_err(failed)?;
+        wanted.warnings.extend(applied.merge(&present, subnet));
         let link = inside.link(&wanted.if_name).await.map_err(failed)?;
         let record = Record {
             boot: boot_id().to_owned(),
@@ -269,5 +315,55 @@ impl Plugger {
         }
         let Ok(namespace) = self.namespace_of(record) else { return Ok(()) };
         set_link_mac(&Netlink::in_namespace(&namespace).await.map_err(failed)?, &record.interface, mac).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    #[rstest]
+    #[case::untagged(
+        Some(0),
+        VfSetting::Vlan(100, 3),
+        Some(VfSetting::Vlan(0, 0)),
+        Some("leaves it untagged")
+    )]
+    #[case::another(Some(300), VfSetting::Vlan(100, 3), Some(VfSetting::Vlan(300, 3)), Some("had VLAN 100"))]
+    #[case::the_same(Some(100), VfSetting::Vlan(100, 3), None, None)]
+    #[case::only_in_the_subnet(Some(300), VfSetting::Vlan(0, 0), Some(VfSetting::Vlan(300, 0)), None)]
+    #[case::only_in_the_attachment(None, VfSetting::Vlan(100, 3), None, None)]
+    fn overriding_a_vlan_is_reported(
+        #[case] id: Option<u32>,
+        #[case] present: VfSetting,
+        #[case] applied: Option<VfSetting>,
+        #[case] warning: Option<&str>,
+    ) {
+        let settings = Settings { vlan: id.map(|id| (id, 0)), ..Settings::default() };
+        check(settings, present, applied, warning);
+    }
+
+    #[rstest]
+    #[case::guaranteed(VfSetting::Rate(100, 0), VfSetting::Rate(100, 500), None)]
+    #[case::guaranteed_more(VfSetting::Rate(800, 0), VfSetting::Rate(500, 500), Some("min_tx_rate 800"))]
+    #[case::limited(VfSetting::Rate(0, 200), VfSetting::Rate(0, 500), Some("max_tx_rate 200"))]
+    fn overriding_a_rate_is_reported(
+        #[case] present: VfSetting,
+        #[case] applied: VfSetting,
+        #[case] warning: Option<&str>,
+    ) {
+        check(Settings { rate: Some((0, 500)), ..Settings::default() }, present, Some(applied), warning);
+    }
+
+    fn check(mut settings: Settings, present: VfSetting, applied: Option<VfSetting>, warning: Option<&str>) {
+        let warnings = settings.merge(&[present], &SubnetView::default());
+
+        assert_eq!(settings.list().next(), applied);
+        match warning {
+            Some(words) => assert!(warnings.concat().contains(words), "{warnings:?}"),
+            None => assert!(warnings.is_empty(), "{warnings:?}"),
+        }
     }
 }
