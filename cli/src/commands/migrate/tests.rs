@@ -261,10 +261,16 @@ fn values_follow_the_installation() {
     object(&mut found, "ServiceAccount/ovn")["imagePullSecrets"] = json!([{"name": "registry"}]);
     let values = values::derive(&found).unwrap();
     assert_eq!(values["ovn"], json!({"members": ["192.0.2.1"], "northdThreads": 2}));
-    assert_eq!(values["tls"], json!({"enabled": true, "secretName": "kube-ovn-tls"}));
+    assert_eq!(values["tls"], json!({"enabled": true, "generate": false, "secretName": "kube-ovn-tls"}));
     assert_eq!(values["image"], json!({"pullSecrets": ["registry"]}));
     assert_eq!(values["hostPaths"]["ovnData"], "/etc/origin/ovn-data");
     assert_eq!(values["ovs"]["extraEnv"][1], json!({"name": "OVN_REMOTE_PROBE_INTERVAL", "value": "20000"}));
+}
+
+#[test]
+fn without_tls_a_later_upgrade_may_generate_the_secret() {
+    let values = values::derive(&installation(&[("@SSL@", "false")])).unwrap();
+    assert_eq!(values["tls"].get("generate"), None);
 }
 
 /// Weir's programs get each of Kube-OVN's flags once and with its value, except those for logs and the image.
@@ -272,7 +278,11 @@ fn values_follow_the_installation() {
 #[case(&[])]
 #[case(&[("--default-exclude-ips=", "--default-exclude-ips=10.16.0.1,10.16.0.5..10.16.0.9"), ("--encap-checksum=true", "--mtu=1300")])]
 #[case(&[("--network-type=geneve", "--network-type=vlan"), ("--default-interface-name=", "--default-interface-name=eth2")])]
-#[case(&[("10.16.0.0/16", "10.16.0.0/16,fd00:1::/112"), ("100.64.0.0/16", "100.64.0.0/16,fd00:2::/112")])]
+#[case(&[
+    ("10.16.0.0/16", "10.16.0.0/16,fd00:1::/112"),
+    ("--default-gateway=10.16.0.1", "--default-gateway=10.16.0.1,fd00:1::1"),
+    ("100.64.0.0/16", "100.64.0.0/16,fd00:2::/112"),
+])]
 fn flags_are_carried_over(#[case] edits: &[(&str, &str)]) {
     let found = installation(edits);
     let plan = plan(&found);

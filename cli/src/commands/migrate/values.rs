@@ -90,7 +90,8 @@ pub(super) fn derive(found: &Installation) -> Result<Value> {
             "alwaysRaft": dependents::need_raft(found).then_some(true),
             "northdThreads": number("OVN_NORTHD_N_THREADS", env(&found.central, "OVN_NORTHD_N_THREADS"))?,
         },
-        "tls": {"enabled": found.tls(), "secretName": secret},
+        // Tools that only render the chart cannot see the Secret, and would replace its CA.
+        "tls": {"enabled": found.tls(), "generate": found.tls().then_some(false), "secretName": secret},
         "networking": networking,
         "ipsec": {"enabled": ipsec},
         "webhook": {"enabled": find(&found.objects, "ValidatingWebhookConfiguration/kube-ovn-webhook").map(|_| true),
