@@ -11,6 +11,7 @@ image:
 # The API server's address for Weir's pods, so that they do not depend on kube-proxy. Its certificate
 # must name the host. An empty host selects the `kubernetes` Service.
 apiServer:
+  # An IP address or a host name, without `https://` or a port.
   host: ""
   port: 6443
 
@@ -75,7 +76,7 @@ networking:
   podCIDR: ""
   # Defaults to the first address of podCIDR.
   podGateway: ""
-  # Addresses and ranges (`A..B`) of podCIDR that pods do not get.
+  # Addresses and ranges (`A..B` or `A-B`) of podCIDR that pods do not get.
   excludeIPs: []
   # The subnet that connects nodes to pods: 100.64.0.0/16, fd00:100:64::/112.
   joinCIDR: ""
@@ -92,7 +93,7 @@ networking:
     # Names of the ProviderNetwork and Vlan objects.
     providerName: provider
     vlanName: ovn-vlan
-  # geneve, vxlan or stt.
+  # geneve or vxlan. stt needs your own image, with OVN 25.03 or older.
   tunnelType: geneve
   # Experimental: one tunnel port for all peers, which speeds up pod starts among many nodes. Needs OVN 26.03.
   flowBasedTunnels: false

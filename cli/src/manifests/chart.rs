@@ -22,8 +22,11 @@ macro_rules! templates {
 
 /// Names and sources of all templates except the CRDs, the hooks, _cluster.tpl and prometheus.yaml.
 const TEMPLATES: &[(&str, &str)] = templates![
+    "_addresses.tpl",
     "_agent.tpl",
+    "_checks.tpl",
     "_helpers.tpl",
+    "_spelling.tpl",
     "admission.yaml",
     "checks.yaml",
     "flows.yaml",
@@ -67,6 +70,11 @@ pub(crate) fn defaults() -> Result<Value> {
     Ok(serde_yaml_ng::from_str(chart_file!("values.yaml"))?)
 }
 
+/// The JSON schema of the values.
+pub(super) fn schema() -> Result<Value> {
+    Ok(serde_json::from_str(chart_file!("values.schema.json"))?)
+}
+
 /// The chart with valid values and a namespace.
 pub(crate) struct Release {
     data: gotmpl::Value,
@@ -99,7 +107,7 @@ fn validate(values: &Value) -> Result<()> {
     const URL: &str = "file:///values.schema.json";
     let (mut compiler, mut schemas) = (boon::Compiler::new(), boon::Schemas::new());
     let broken = |error| anyhow!("failed to compile the chart's schema: {error:#}");
-    compiler.add_resource(URL, serde_json::from_str(chart_file!("values.schema.json"))?).map_err(broken)?;
+    compiler.add_resource(URL, schema()?).map_err(broken)?;
     let schema = compiler.compile(URL, &mut schemas).map_err(broken)?;
     schemas.validate(values, schema).map_err(|error| {
         let causes: Vec<_> = error.causes.iter().map(ToString::to_string).collect();

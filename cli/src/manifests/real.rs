@@ -67,6 +67,19 @@ fn by_name(objects: Vec<Value>) -> BTreeMap<String, Value> {
     "controller": {"replicas": 0, "extraArgs": ["--a=\"b\": <c> #d\n{{ e }}"]},
     "agent": {"tolerations": [{"key": "on", "tolerationSeconds": 3_000_000}], "extraArgs": ["--v=5"]},
 }))]
+#[case::address_in_brackets(json!({"apiServer": {"host": "[fd00::9]"}, "image": {"repository": "[fd00::9]:5000/weir"}}))]
+#[case::port_in_the_host(json!({"apiServer": {"host": "api.example:6443", "port": 443}}))]
+#[case::digest_as_the_tag(json!({"image": {"repository": "localhost:5000/a/weir@sha256", "tag": "00ab"}}))]
+#[case::stt_with_another_image(json!({"image": {"tag": "v0.3.0-stable"}, "networking": {"tunnelType": "stt"}}))]
+#[case::overridden_by_a_flag(json!({
+    "networking": {"serviceCIDR": "10.16.0.0/16"}, "controller": {"extraArgs": ["--default-cidr=10.17.0.0/16"]},
+}))]
+#[case::lists_in_entries(json!({
+    "networking": {
+        "family": "dual", "podGateway": "fd00:10:16::9, 10.16.0.9", "excludeIPs": ["10.16.0.9..10.16.0.10,fd00::f..fd00::10,"],
+    },
+    "agent": {"clusterDNS": ["10.96.0.10, fd00::a"]},
+}))]
 #[case::ipsec(json!({"ipsec": {"enabled": true, "forceUDP": true}}))]
 #[case::node_certificates(json!({"tls": {"nodeCertificates": true}}))]
 #[case::volume(json!({"ovn": {"members": ["192.0.2.1", "192.0.2.2"], "volume": {"claimName": "a"}}, "monitoring": {"enabled": true}}))]
@@ -119,12 +132,115 @@ fn both_render_the_same_objects(#[case] overrides: Value) {
 #[case(json!({"controller": {"vpcNamespaces": "off"}}), "/controller/vpcNamespaces")]
 #[case(json!({"controller": {"flowBudget": -1}}), "/controller/flowBudget")]
 #[case(json!({"tls": {"enabled": false, "nodeCertificates": true}}), "needs tls.enabled")]
+#[case(json!({"ovn": {"members": ["192.0.2.300"]}}), r#"ovn.members: "192.0.2.300" is not an IP address"#)]
+#[case(json!({"ovn": {"members": ["fd00::1", "fd00::2", "FD00:0::1"]}}), "has FD00:0::1 twice")]
+#[case(json!({"ovn": {"members": [], "external": {"hosts": ["192.0.2.300"]}}}), "ovn.external.hosts: ")]
+#[case(json!({"ovn": {"volume": {"claimName": "My_Claim"}}}), "ovn.volume.claimName: ")]
+#[case(json!({"networking": {"podCIDR": "10.96.0.0/16"}}), "10.96.0.0/16 overlaps networking.serviceCIDR")]
+#[case(json!({"networking": {"joinCIDR": "10.16.8.0/24"}}), "10.16.0.0/16 overlaps networking.joinCIDR")]
+#[case(json!({"networking": {"family": "dual", "serviceCIDR": "FD00:100::/32"}}), "overlaps networking.serviceCIDR")]
+#[case(json!({"controller": {"extraArgs": ["--default-cidr", "100.64.0.0/10"]}}), "overlaps networking.joinCIDR")]
+#[case(json!({"networking": {"podCIDR": "10.300.0.0/16"}}), r#""10.300.0.0/16" is not a CIDR"#)]
+#[case(json!({"networking": {"serviceCIDR": "10.96.0.0/33"}}), r#""10.96.0.0/33" is not a CIDR"#)]
+#[case(json!({"networking": {"podCIDR": "10.1.0.0/16,10.2.0.0/16"}}), "has two IPv4 CIDRs")]
+#[case(json!({"networking": {"joinCIDR": "127.1.0.0/16"}}), "reserved addresses 127.0.0.0/8")]
+#[case(json!({"networking": {"podGateway": "10.16.0.300"}}), r#""10.16.0.300" is not an IP address"#)]
+#[case(json!({"networking": {"podGateway": "10.17.0.1"}}), "10.17.0.1 is not in networking.podCIDR")]
+#[case(json!({"networking": {"family": "dual", "podGateway": "10.16.0.1"}}), "one address for each family")]
+#[case(json!({"networking": {"family": "dual", "podGateway": "10.16.0.1,10.16.0.2"}}), "one address for each family")]
+#[case(json!({"networking": {"excludeIPs": ["10.16.0.10..10.16.0.9"]}}), "nor an ascending range")]
+#[case(json!({"networking": {"excludeIPs": ["10.16.0.1..fd00::1"]}}), "nor an ascending range")]
+#[case(json!({"networking": {"excludeIPs": ["10.16.0.1-9"]}}), "nor an ascending range")]
+#[case(json!({"networking": {"excludeIPs": ["10.16.0.0/24"]}}), "nor an ascending range")]
+#[case(json!({"networking": {"excludeIPs": vec!["10.16.100.100"; 10_000]}}), "longer than a flag can be")]
+#[case(json!({"networking": {"family": "dual", "mtu": 1279}}), "at least 1280")]
+#[case(json!({"networking": {"family": "ipv5"}}), "/networking/family")]
+#[case(json!({"networking": {"tunnelType": "STT"}}), "the default image's OVN lacks")]
+#[case(json!({"networking": {"tunnelType": "stt", "datapath": "netdev"}}), "the userspace datapath lacks")]
+#[case(json!({"networking": {"tunnelInterface": "eth1,bond[0"}}), r#""bond[0" is neither a name"#)]
+#[case(json!({"networking": {"tunnelBridge": "br-int"}}), "networking.tunnelBridge is br-int")]
+#[case(json!({"networking": {"datapath": "netdev", "tunnelBridge": "bridge-for-tunnels"}}), "up to 15 characters")]
+#[case(
+    json!({"networking": {"mode": "underlay", "podCIDR": "10.1.0.0/24", "underlay": {"interface": "a", "vlanName": "V_1"}}}),
+    "networking.underlay.vlanName: "
+)]
+#[case(json!({"apiServer": {"host": "192.0.2.9:6443"}}), "put the port in apiServer.port")]
+#[case(json!({"apiServer": {"host": "https://api.example", "port": 443}}), "leave out https://")]
+#[case(json!({"apiServer": {"host": "192.0.2.300"}}), "apiServer.host: ")]
+#[case(json!({"image": {"repository": "example.com/weir:v1"}}), "image.repository already has a tag")]
+#[case(json!({"image": {"repository": "example.com/weir@sha256:00"}}), "image.repository already has a tag")]
+#[case(json!({"image": {"repository": "https://example.com/weir"}}), "is not an image name")]
+#[case(json!({"image": {"tag": "v1@sha256:00"}, "dpdk": {"enabled": true}}), "set dpdk.image")]
+#[case(json!({"agent": {"clusterDNS": ["10.96.0.10:53"]}}), "agent.clusterDNS: ")]
+#[case(json!({"tls": {"secretName": "net/tls"}}), "tls.secretName: ")]
+#[case(json!({"webhook": {"enabled": true, "port": 10660}}), "webhook.port is 10660")]
 #[ignore = "needs Helm"]
 fn both_reject_mistakes(#[case] overrides: Value, #[case] message: &str) {
     let values = with_member(&overrides);
     let built_in = objects(&values, "net").unwrap_err().to_string();
     for error in [built_in, helm(&["template"], &values).unwrap_err()] {
         assert!(error.contains(message), "{error}");
+    }
+}
+
+#[rstest]
+#[case::letter_case(
+    json!({
+        "logFormat": "JSON", "controller": {"vpcNamespaces": "Warn"},
+        "networking": {"family": "IPv6", "tunnelType": "VXLAN", "datapath": "Netdev", "mode": "Overlay"},
+        "webhook": {"enabled": true, "route": "Service", "ordering": "STRICT"},
+    }),
+    json!({
+        "logFormat": "json", "controller": {"vpcNamespaces": "warn"},
+        "networking": {"family": "ipv6", "tunnelType": "vxlan", "datapath": "netdev", "mode": "overlay"},
+        "webhook": {"enabled": true, "route": "service", "ordering": "strict"},
+    }),
+)]
+#[case::ranges(
+    json!({"networking": {"excludeIPs": ["10.16.0.2-10.16.0.9", "10.16.1.2 - 10.16.1.9", "fd00::1 .. fd00::2"]}}),
+    json!({"networking": {"excludeIPs": ["10.16.0.2..10.16.0.9", "10.16.1.2..10.16.1.9", "fd00::1..fd00::2"]}}),
+)]
+#[ignore = "needs Helm"]
+fn both_read_other_spellings(#[case] spelled: Value, #[case] plain: Value) {
+    assert_same_objects(&with_member(&spelled), &with_member(&plain));
+}
+
+#[rstest]
+#[case(json!({
+    "image": {"repository": "example.com/weir", "tag": "v1"}, "apiServer": {"host": "192.0.2.9"}, "logFormat": "json",
+    "ovn": {"members": ["192.0.2.1", "192.0.2.2"], "clientNamespaces": ["a", "b"], "volume": {"claimName": "a"}},
+    "tls": {"secretName": "own"}, "agent": {"clusterDNS": ["10.96.0.10"]}, "dpdk": {"enabled": true, "image": "a:b"},
+    "flows": {"enabled": true, "collectors": ["192.0.2.8:4739"]},
+    "networking": {
+        "family": "ipv4", "podCIDR": "10.1.0.0/16", "podGateway": "10.1.0.9", "excludeIPs": ["10.1.0.1", "10.1.0.2"],
+        "joinCIDR": "10.2.0.0/16", "serviceCIDR": "", "tunnelType": "vxlan", "tunnelInterface": "eth1", "tunnelBridge": "br-a",
+        "mode": "underlay", "underlay": {"interface": "eth2", "providerName": "a", "vlanName": "b"},
+    },
+}))]
+#[case(json!({"ovn": {"members": [], "external": {"hosts": ["db.example", "fd00::1"]}}}))]
+#[ignore = "needs Helm"]
+fn both_ignore_blanks_around_values(#[case] plain: Value) {
+    assert_same_objects(&padded(&plain), &plain);
+}
+
+fn padded(value: &Value) -> Value {
+    match value {
+        Value::String(text) => format!(" {text} ").into(),
+        Value::Array(items) => items.iter().map(padded).collect(),
+        Value::Object(map) => map.iter().map(|(key, value)| (key.clone(), padded(value))).collect(),
+        other => other.clone(),
+    }
+}
+
+fn assert_same_objects(spelled: &Value, plain: &Value) {
+    let built_in = |values| by_name(objects(values, "net").unwrap());
+    let from_helm = |values| by_name(parse(&helm(&["template", "--no-hooks"], values).unwrap()).unwrap());
+
+    for (actual, expected) in [(built_in(spelled), built_in(plain)), (from_helm(spelled), from_helm(plain))] {
+        assert!(actual.keys().eq(expected.keys()));
+        for (name, object) in &actual {
+            assert_eq!(object, &expected[name], "{name}");
+        }
     }
 }
 

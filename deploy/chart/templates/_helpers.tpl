@@ -4,7 +4,11 @@ It knows only the functions in cli/src/manifests/functions.rs, and only .Values 
 */}}
 
 {{- define "weir.image" -}}
-{{ .Values.image.repository }}{{ with .Values.image.tag }}:{{ . }}{{ end }}
+{{ trim .Values.image.repository }}{{ with trim .Values.image.tag }}:{{ . }}{{ end }}
+{{- end }}
+
+{{- define "weir.dpdkImage" -}}
+{{ or (trim (or .Values.dpdk.image "")) (print (include "weir.image" .) "-dpdk") }}
 {{- end }}
 
 {{- define "weir.pullSecrets" -}}
@@ -17,8 +21,8 @@ imagePullSecrets:
 {{- end }}
 
 {{- define "weir.apiServerEnv" -}}
-{{- if .Values.apiServer.host -}}
-- {name: KUBERNETES_SERVICE_HOST, value: {{ quote .Values.apiServer.host }}}
+{{- if trim .Values.apiServer.host -}}
+- {name: KUBERNETES_SERVICE_HOST, value: {{ trim .Values.apiServer.host | quote }}}
 - {name: KUBERNETES_SERVICE_PORT, value: {{ quote .Values.apiServer.port }}}
 {{- end }}
 {{- end }}
@@ -60,7 +64,7 @@ imagePullSecrets:
 {{- if .Values.tls.enabled -}}
 - name: tls
   secret:
-    secretName: {{ quote .Values.tls.secretName }}
+    secretName: {{ trim .Values.tls.secretName | quote }}
     items:
       - {key: {{ quote .Values.tls.keys.ca }}, path: cacert}
       - {key: {{ quote .Values.tls.keys.cert }}, path: cert}
@@ -80,7 +84,7 @@ imagePullSecrets:
 
 {{/* The name of the databases' PersistentVolumeClaim, or empty. */}}
 {{- define "weir.claim" -}}
-{{- with .Values.ovn.volume }}{{ with .claimName }}{{ . }}{{ end }}{{ end }}
+{{- with .Values.ovn.volume }}{{ with .claimName }}{{ trim . }}{{ end }}{{ end }}
 {{- end }}
 
 {{/* "true" if the databases run outside the cluster, or empty. */}}
@@ -93,7 +97,7 @@ imagePullSecrets:
 {{- $values := index . 0 }}{{ $port := int (index . 1) }}
 {{- range $index, $host := $values.ovn.external.hosts }}
 {{- if $index }},{{ end }}{{ if $values.tls.enabled }}ssl{{ else }}tcp{{ end }}:
-{{- if contains ":" $host }}[{{ $host }}]{{ else }}{{ $host }}{{ end }}:{{ $port }}
+{{- if contains ":" $host }}[{{ trim $host }}]{{ else }}{{ trim $host }}{{ end }}:{{ $port }}
 {{- end }}
 {{- end }}
 
@@ -116,31 +120,31 @@ imagePullSecrets:
 
 {{/* Takes a list of the family, the IPv4 default and the IPv6 default. */}}
 {{- define "weir.defaultCIDR" -}}
-{{- $family := index . 0 -}}
+{{- $family := include "weir.keyword" (index . 0) -}}
 {{ if ne $family "ipv6" }}{{ index . 1 }}{{ end }}{{ if eq $family "dual" }},{{ end }}{{ if ne $family "ipv4" }}{{ index . 2 }}{{ end }}
 {{- end }}
 
 {{- define "weir.podCIDR" -}}
-{{ or .Values.networking.podCIDR (include "weir.defaultCIDR" (list .Values.networking.family "10.16.0.0/16" "fd00:10:16::/112")) }}
+{{ or (include "weir.tidy" .Values.networking.podCIDR) (include "weir.defaultCIDR" (list .Values.networking.family "10.16.0.0/16" "fd00:10:16::/112")) }}
 {{- end }}
 
 {{- define "weir.joinCIDR" -}}
-{{ or .Values.networking.joinCIDR (include "weir.defaultCIDR" (list .Values.networking.family "100.64.0.0/16" "fd00:100:64::/112")) }}
+{{ or (include "weir.tidy" .Values.networking.joinCIDR) (include "weir.defaultCIDR" (list .Values.networking.family "100.64.0.0/16" "fd00:100:64::/112")) }}
 {{- end }}
 
 {{- define "weir.serviceCIDR" -}}
-{{ or .Values.networking.serviceCIDR (include "weir.defaultCIDR" (list .Values.networking.family "10.96.0.0/12" "fd00:10:96::/112")) }}
+{{ or (include "weir.tidy" .Values.networking.serviceCIDR) (include "weir.defaultCIDR" (list .Values.networking.family "10.96.0.0/12" "fd00:10:96::/112")) }}
 {{- end }}
 
 {{/* The flags on which the controller and the agent must agree. */}}
 {{- define "weir.networkArgs" -}}
 - {{ print "--service-cluster-ip-range=" (include "weir.serviceCIDR" .) | quote }}
-{{- if eq .Values.networking.mode "underlay" }}
+{{- if include "weir.underlay" . }}
 - "--network-type=vlan"
-- {{ print "--default-provider-name=" .Values.networking.underlay.providerName | quote }}
-- {{ print "--default-interface-name=" .Values.networking.underlay.interface | quote }}
+- {{ print "--default-provider-name=" (trim .Values.networking.underlay.providerName) | quote }}
+- {{ print "--default-interface-name=" (trim .Values.networking.underlay.interface) | quote }}
 {{- else }}
-- "--network-type={{ .Values.networking.tunnelType }}"
+- "--network-type={{ include "weir.keyword" .Values.networking.tunnelType }}"
 {{- end }}
 {{- if include "weir.ipsec" . }}
 - "--enable-ovn-ipsec=true"

@@ -171,10 +171,10 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: ["/kube-ovn/kube-ovn-daemon"]
           args:
-            {{- with .Values.networking.tunnelInterface }}
+            {{- with trim .Values.networking.tunnelInterface }}
             - {{ print "--iface=" . | quote }}
             {{- end }}
-            {{- with .Values.networking.tunnelBridge }}
+            {{- with trim .Values.networking.tunnelBridge }}
             - {{ print "--dpdk-tunnel-iface=" . | quote }}
             {{- end }}
             - "--mtu={{ .Values.networking.mtu }}"
@@ -202,21 +202,21 @@ spec:
             {{- include "weir.apiServerEnv" . | nindent 12 }}
             {{- with .Values.flows }}{{ if .enabled }}
             - {name: WEIR_FLOWS, value: "true"}
-            - {name: WEIR_FLOW_COLLECTORS, value: {{ join "," (or .collectors list) | quote }}}
+            - {name: WEIR_FLOW_COLLECTORS, value: {{ include "weir.commaList" .collectors | quote }}}
             {{- end }}{{ end }}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: WEIR_LOG, value: {{ quote .Values.logLevel }}}
-            {{- with .Values.logFormat }}
+            {{- with include "weir.keyword" .Values.logFormat }}
             - {name: WEIR_LOG_FORMAT, value: {{ quote . }}}
             {{- end }}
             {{- with .Values.agent.domainMinTTL }}
             - {name: WEIR_DOMAIN_MIN_TTL, value: {{ quote . }}}
             {{- end }}
             {{- with .Values.ovn.clientNamespaces }}
-            - {name: WEIR_DATABASE_CLIENTS, value: {{ join "," . | quote }}}
+            - {name: WEIR_DATABASE_CLIENTS, value: {{ include "weir.commaList" . | quote }}}
             {{- end }}
             {{- with .Values.agent.clusterDNS }}
-            - {name: WEIR_CLUSTER_DNS, value: {{ join "," . | quote }}}
+            - {name: WEIR_CLUSTER_DNS, value: {{ include "weir.commaList" . | quote }}}
             {{- end }}
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}

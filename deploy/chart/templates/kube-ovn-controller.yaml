@@ -187,19 +187,19 @@ spec:
             - {{ print "--image=" (include "weir.image" .) | quote }}
             - "--default-ls=ovn-default"
             - {{ print "--default-cidr=" (include "weir.podCIDR" .) | quote }}
-            {{- with .Values.networking.podGateway }}
+            {{- with include "weir.tidy" .Values.networking.podGateway }}
             - {{ print "--default-gateway=" . | quote }}
             {{- end }}
-            {{- with .Values.networking.excludeIPs }}
-            - {{ print "--default-exclude-ips=" (join "," .) | quote }}
+            {{- with include "weir.excludeIPs" . }}
+            - {{ print "--default-exclude-ips=" . | quote }}
             {{- end }}
             - {{ print "--node-switch-cidr=" (include "weir.joinCIDR" .) | quote }}
             {{- include "weir.networkArgs" . | nindent 12 }}
             {{- if .Values.networking.flowBasedTunnels }}
             - "--flow-based-tunnels=true"
             {{- end }}
-            {{- if eq .Values.networking.mode "underlay" }}
-            - {{ print "--default-vlan-name=" .Values.networking.underlay.vlanName | quote }}
+            {{- if include "weir.underlay" . }}
+            - {{ print "--default-vlan-name=" (trim .Values.networking.underlay.vlanName) | quote }}
             - "--default-vlan-id={{ .Values.networking.underlay.vlanID }}"
             {{- end }}
             {{- if .Values.agent.kubeProxyReplacement }}
@@ -208,7 +208,7 @@ spec:
             {{- if .Values.controller.adminPolicies }}
             - "--enable-anp=true"
             {{- end }}
-            {{- with .Values.controller.vpcNamespaces }}
+            {{- with include "weir.keyword" .Values.controller.vpcNamespaces }}
             - "--vpc-namespaces={{ . }}"
             {{- end }}
             {{- if not (kindIs "invalid" .Values.controller.flowBudget) }}
@@ -235,19 +235,19 @@ spec:
             - {name: OVN_NB_ADDR, value: {{ include "weir.externalNB" . }}}
             - {name: OVN_SB_ADDR, value: {{ include "weir.externalSB" . }}}
             {{- else }}
-            - {name: OVN_DB_IPS, value: {{ join "," .Values.ovn.members | quote }}}
+            - {name: OVN_DB_IPS, value: {{ include "weir.commaList" .Values.ovn.members | quote }}}
             {{- end }}
             - {name: ENABLE_SSL, value: {{ quote .Values.tls.enabled }}}
-            - {name: OVS_DATAPATH_TYPE, value: {{ if include "weir.dpdk" . }}netdev{{ else }}{{ .Values.networking.datapath }}{{ end }}}
+            - {name: OVS_DATAPATH_TYPE, value: {{ if include "weir.dpdk" . }}netdev{{ else }}{{ include "weir.keyword" .Values.networking.datapath }}{{ end }}}
             {{- with .Values.networking.mtu }}
             - {name: OVERLAY_MTU, value: "{{ . }}"}
             {{- end }}
             {{- with .Values.webhook }}{{ if .enabled }}
             - {name: WEIR_WEBHOOK_PORT, value: "{{ or .port 10662 }}"}
-            {{- with .route }}
+            {{- with include "weir.keyword" .route }}
             - {name: WEIR_WEBHOOK_ROUTE, value: {{ quote . }}}
             {{- end }}
-            {{- with .ordering }}
+            {{- with include "weir.keyword" .ordering }}
             - {name: WEIR_WEBHOOK_ORDERING, value: {{ quote . }}}
             {{- end }}
             {{- end }}{{ end }}
@@ -257,7 +257,7 @@ spec:
             {{- end }}{{ end }}
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: WEIR_LOG, value: {{ quote .Values.logLevel }}}
-            {{- with .Values.logFormat }}
+            {{- with include "weir.keyword" .Values.logFormat }}
             - {name: WEIR_LOG_FORMAT, value: {{ quote . }}}
             {{- end }}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}

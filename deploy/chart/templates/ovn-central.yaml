@@ -49,7 +49,7 @@ metadata:
     helm.sh/resource-policy: keep
   {{- end }}
 data:
-  members: {{ join "," .Values.ovn.members | quote }}
+  members: {{ include "weir.commaList" .Values.ovn.members | quote }}
   {{- if $external }}
   storage: external
   southbound: {{ include "weir.externalSB" . }}

@@ -51,7 +51,7 @@ spec:
       containers:
         - name: openvswitch
           {{- if $dpdk }}
-          image: {{ or $.Values.dpdk.image (print (include "weir.image" $) "-dpdk") | quote }}
+          image: {{ include "weir.dpdkImage" $ | quote }}
           {{- else }}
           image: {{ include "weir.image" $ | quote }}
           {{- end }}
@@ -60,15 +60,15 @@ spec:
           env:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: ENABLE_SSL, value: {{ quote $.Values.tls.enabled }}}
-            - {name: OVS_DATAPATH_TYPE, value: {{ if $dpdk }}netdev{{ else }}{{ $.Values.networking.datapath }}{{ end }}}
-            - {name: TUNNEL_TYPE, value: {{ $.Values.networking.tunnelType }}}
+            - {name: OVS_DATAPATH_TYPE, value: {{ if $dpdk }}netdev{{ else }}{{ include "weir.keyword" $.Values.networking.datapath }}{{ end }}}
+            - {name: TUNNEL_TYPE, value: {{ include "weir.keyword" $.Values.networking.tunnelType }}}
             {{- if $.Values.networking.flowBasedTunnels }}
             - {name: FLOW_BASED_TUNNELS, value: "true"}
             {{- end }}
             {{- if $dpdk }}
             - {name: DPDK, value: "true"}
             - {name: DPDK_CONFIG, value: {{ join "\n" (or $.Values.dpdk.config list) | quote }}}
-            - {name: DPDK_TUNNEL_BRIDGE, value: {{ or $.Values.networking.tunnelBridge "br-phy" | quote }}}
+            - {name: DPDK_TUNNEL_BRIDGE, value: {{ or (trim $.Values.networking.tunnelBridge) "br-phy" | quote }}}
             {{- end }}
             {{- include "weir.nodeCertificatesEnv" $ | nindent 12 }}
             {{- range $.Values.ovs.extraEnv }}

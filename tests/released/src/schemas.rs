@@ -45,7 +45,9 @@ fn walk(root: &Value, schema: &Value, path: &str, entries: &mut Entries) {
         single => vec![text(single)],
     };
     entries.extend(types.iter().map(|name| format!("{path}: {name}")));
-    entries.extend(elements(&schema["enum"]).map(|value| format!("{path} = {value}")));
+    // The chart lists keywords that may have any letter case under `else`.
+    let keywords = elements(&schema["enum"]).chain(elements(&schema["else"]["enum"]));
+    entries.extend(keywords.map(|value| format!("{path} = {value}")));
     // Keywords that may have any letter case are listed by a rule.
     for rule in elements(&schema["x-kubernetes-validations"]) {
         if let Some(words) = text(&rule["message"]).strip_prefix("must be one of: ") {
