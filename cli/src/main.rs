@@ -6,6 +6,9 @@
 // Text, JSON and standard output.
 mod util;
 
+// YAML as kubectl and Helm understand it.
+mod yaml;
+
 // The Helm chart, compiled in.
 mod manifests;
 

@@ -1,7 +1,10 @@
 #!/bin/sh
 # A fake kubectl for tests. It answers pod lookups; for `exec` it prints the arguments and exits with 7.
+# It rejects `apply`, with the object as the message.
 case "$*" in
 *" exec "*) printf 'EXEC:'; printf ' [%s]' "$@"; echo; exit 7 ;;
+*" apply "*) cat >&2; exit 1 ;;
+*"get --output=json namespaces"*) printf '{"items": []}' ;;
 *"get lease"*) printf 'kube-ovn-controller-b_0f1e' ;;
 *"--selector app=kube-ovn-controller"*) printf 'kube-ovn-controller-a kube-ovn-controller-b' ;;
 *ovn-nb-leader=true*) printf 'ovn-central-x' ;;

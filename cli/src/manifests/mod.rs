@@ -1,9 +1,12 @@
 //! Renders the CRDs and the Helm chart, without its hooks.
 
+#[cfg(test)]
+mod address_tests;
 mod chart;
 mod functions;
 #[cfg(test)]
 mod real;
+mod values;
 
 use anyhow::Result;
 use clap::ValueEnum;
@@ -11,6 +14,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 pub(crate) use chart::{Release, defaults};
+pub(crate) use values::read_values;
 
 /// A group of documents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -66,6 +70,7 @@ pub(crate) fn stream(texts: &[String]) -> String {
     lines.filter(|line| line.is_empty() || !line.trim().is_empty()).flat_map(|line| [line, "\n"]).collect()
 }
 
+/// Parses what the chart rendered.
 pub(crate) fn parse(yaml: &str) -> Result<Vec<Value>> {
     let documents = serde_yaml_ng::Deserializer::from_str(yaml).map(Option::<Value>::deserialize);
     Ok(documents.filter_map(Result::transpose).collect::<Result<_, _>>()?)

@@ -78,7 +78,7 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
         "resolve these, or add --force and edit the output:\n  {}",
         findings.problems.join("\n  ")
     );
-    let documents = converted.iter().map(serde_yaml_ng::to_string).collect::<Result<Vec<_>, _>>()?;
+    let documents = converted.iter().map(crate::yaml::to_string).collect::<Result<Vec<_>, _>>()?;
     print(&documents.join("---\n"))?;
     Ok(ExitCode::SUCCESS)
 }

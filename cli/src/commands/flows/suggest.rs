@@ -51,7 +51,7 @@ pub(super) fn run(cluster: &Cluster, namespace: &str, options: &Options) -> Resu
     ensure!(!policies.is_empty(), "no connection of a labelled pod was recorded in namespace {namespace}");
     policies
         .iter()
-        .try_for_each(|policy| anyhow::Ok(print(&format!("---\n{}", serde_yaml_ng::to_string(policy)?))?))?;
+        .try_for_each(|policy| anyhow::Ok(print(&format!("---\n{}", crate::yaml::to_string(policy)?))?))?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -132,10 +132,7 @@ impl Options {
         json_patch::merge(&mut values, &json!({"tls": {"enabled": false}}));
         for file in &self.values {
             let context = || format!("failed to read --values {}", file.display());
-            let text = std::fs::read_to_string(file).with_context(context)?;
-            let given: Option<serde_json::Map<_, _>> =
-                serde_yaml_ng::from_str(&text).with_context(context)?;
-            json_patch::merge(&mut values, &given.unwrap_or_default().into());
+            json_patch::merge(&mut values, &manifests::read_values(file).with_context(context)?);
         }
         json_patch::merge(&mut values, &self.flags()?);
         for (workload, arguments) in [("controller", &self.controller_arg), ("agent", &self.daemon_arg)] {

@@ -99,12 +99,8 @@ impl Options {
     fn overridden(&self, values: &Value) -> Result<Value> {
         let mut values = values.clone();
         for file in &self.values {
-            let read = || anyhow::Ok(serde_yaml_ng::from_slice::<Value>(&std::fs::read(file)?)?);
-            match read().with_context(|| format!("failed to read {}", file.display()))? {
-                Value::Null => {}
-                overrides @ Value::Object(_) => json_patch::merge(&mut values, &overrides),
-                _ => bail!("{} is not a YAML map of chart values", file.display()),
-            }
+            let context = || format!("failed to read {}", file.display());
+            json_patch::merge(&mut values, &crate::manifests::read_values(file).with_context(context)?);
         }
         if let Some(image) = &self.image {
             json_patch::merge(&mut values, &json!({"image": {"repository": image, "tag": ""}}));
@@ -226,7 +222,7 @@ fn back_up(api: &Api, backup: &Backup, found: &Installation, plan: &Plan) -> Res
         backup.write(&format!("ovn{}_db.db", database.short), &database::backup(api, pod, database)?)?;
     }
     backup.save(RESOURCES, &json!({"apiVersion": "v1", "kind": "List", "items": found.resources}))?;
-    backup.write(VALUES, serde_yaml_ng::to_string(&plan.values)?.as_bytes())?;
+    backup.write(VALUES, crate::yaml::to_string(&plan.values)?.as_bytes())?;
     backup.save(PLAN, plan)?;
     // Last, because its presence says that the backup is complete.
     let state = State {

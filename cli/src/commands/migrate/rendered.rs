@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use super::installation::{CENTRAL, Installation};
-use super::object::{abridged, find, items, kind, namespace, text};
+use super::object::{abridged, find, kind, namespace, text};
 use super::{Options, checks, dependents, values};
 use crate::util::output::print;
 
@@ -39,18 +39,11 @@ pub(super) fn run(options: &Options, default_namespace: &str) -> Result<()> {
     eprintln!(
         "Manifests show neither the datapath, the CNI chain nor the features in use; `weir migrate` checks those."
     );
-    Ok(print(&if options.json { format!("{values:#}\n") } else { serde_yaml_ng::to_string(&values)? })?)
+    Ok(print(&if options.json { format!("{values:#}\n") } else { crate::yaml::to_string(&values)? })?)
 }
 
 fn read(file: &Path) -> Result<Vec<Value>> {
-    let yaml = if file == Path::new("-") {
-        std::io::read_to_string(std::io::stdin())
-    } else {
-        std::fs::read_to_string(file)
-    };
-    let unpack =
-        |object: Value| if kind(&object) == "List" { items(&object["items"]).to_vec() } else { vec![object] };
-    let objects = Vec::from_iter(crate::manifests::parse(&yaml?)?.into_iter().flat_map(unpack));
+    let objects = crate::yaml::read_objects(file)?;
     ensure!(objects.iter().all(|it| it["metadata"].is_object()), "a document is not a Kubernetes object");
     Ok(objects)
 }

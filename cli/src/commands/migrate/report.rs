@@ -105,7 +105,7 @@ impl fmt::Display for Report {
             lines.extend(kinds.iter().map(|(kind, names)| format!("{verb} {kind} {}", abridged(names))));
         }
         section(f, "Objects", lines.into_iter())?;
-        let values = serde_yaml_ng::to_string(&self.values).map_err(|_| fmt::Error)?;
+        let values = crate::yaml::to_string(&self.values).map_err(|_| fmt::Error)?;
         section(f, "Chart values", values.lines().map(str::to_owned))
     }
 }

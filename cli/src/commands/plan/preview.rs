@@ -1,7 +1,6 @@
 //! `weir plan -f`: what a manifest would change, or why it would be rejected.
 
 use std::fmt::Write as _;
-use std::io::Read;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -13,17 +12,13 @@ use crate::cluster::{Cluster, MetaExt};
 use crate::commands::recipient::Recipient;
 use crate::util::json::{field, items};
 use crate::util::output::paint;
+use crate::yaml;
 
 /// A client-side apply copies the object into its annotations, which hold 256 KiB.
 const MAX_CLIENT_SIDE: usize = 250 << 10;
 
 pub(super) fn run(cluster: &Cluster, recipient: &Recipient, file: &Path) -> Result<ExitCode> {
-    let mut manifest = Vec::new();
-    if file == Path::new("-") {
-        std::io::stdin().read_to_end(&mut manifest)?;
-    } else {
-        manifest = std::fs::read(file).with_context(|| format!("failed to read {}", file.display()))?;
-    }
+    let manifest = yaml::read_objects(file).with_context(|| format!("failed to read {}", file.display()))?;
     let objects = dry_run(cluster, &manifest)?;
     let answer = recipient.call(cluster, "preview", json!({"objects": objects}))?;
     recipient.format.print(&answer, || text(&answer))?;
@@ -32,15 +27,7 @@ pub(super) fn run(cluster: &Cluster, recipient: &Recipient, file: &Path) -> Resu
 }
 
 /// The objects as the API server would store them: validated, defaulted, and merged with existing ones.
-fn dry_run(cluster: &Cluster, manifest: &[u8]) -> Result<Vec<Value>> {
-    let mut objects = Vec::new();
-    for document in serde_yaml_ng::Deserializer::from_slice(manifest) {
-        match serde::Deserialize::deserialize(document).context("invalid YAML")? {
-            Value::Null => {}
-            list if list["kind"] == "List" => objects.extend(items(&list["items"]).cloned()),
-            object => objects.push(object),
-        }
-    }
+fn dry_run(cluster: &Cluster, objects: &[Value]) -> Result<Vec<Value>> {
     let namespaces = cluster.list::<Namespace>(&[])?;
     let declared =
         objects.iter().filter(|object| object["kind"] == "Namespace").map(|it| field(it, "/metadata/name"));
