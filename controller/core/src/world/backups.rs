@@ -117,17 +117,23 @@ pub(super) fn replacement(world: &World, pod: &Pod, owner: &Owner, request: &Req
     if is_copy_of_neighbor(world, meta, request) {
         return None;
     }
+    // Weir gave out no gateway and nothing outside the subnet, but a TenantNetwork may be back with another CIDR.
+    let is_plausible = match &error {
+        Error::OutOfRange { .. } | Error::InvalidFamily { .. } => {
+            request.subnets.iter().all(|subnet| is_named_like_tenant_subnet(subnet))
+        }
+        Error::Conflict { holder, .. } => world.ipam.lease(holder).is_some(),
+        _ => true,
+    };
+    if !is_plausible {
+        return None;
+    }
+
     let is_served = |request: &Request| matches!(attempt(world, owner, request), RequestState::Demand(_));
     let error = super::holders::hide(world, &meta.namespace, error);
     if is_served(&without_mac) {
         let message = format!("the pod gets a new MAC address instead of its former one: {error}");
         return Some(Replacement { reason: MAC_REPLACED, message });
-    }
-
-    // Weir wrote no address outside the subnet, but a TenantNetwork may have come back with another CIDR.
-    let is_outside = matches!(error, Error::OutOfRange { .. } | Error::InvalidFamily { .. });
-    if is_outside && !request.subnets.iter().all(|subnet| is_named_like_tenant_subnet(subnet)) {
-        return None;
     }
     is_served(&Request { v4: None, v6: None, ..without_mac }).then(|| Replacement {
         reason: ADDRESS_REPLACED,

@@ -7,6 +7,7 @@ use super::Publish;
 use crate::model::compiled::{EventFact, Gate, Kind, ObjectRef};
 use crate::model::io::KubeWrite;
 use crate::model::projected::UnitKey;
+use crate::model::reasons::{ADDRESS_REPLACED, MAC_REPLACED};
 use crate::model::watched::Object;
 use crate::reconcile::engine::{Statement, event_fingerprint};
 use crate::world::{SECURITY_UPDATED, UnitEvent, World};
@@ -15,8 +16,13 @@ impl Publish {
     pub(super) fn unit_events(&mut self, unit: &UnitKey, statement: &Statement) {
         let Statement { objects_before, events_before, facts } = statement;
         for object in objects_before {
+            // These announce a write that ends their cause, and the watch may deliver it before its reply arrives.
+            let is_writing = self.states.get(object).is_some_and(|state| state.in_flight.is_some());
+            let awaits_reply =
+                |event: &EventFact| is_writing && [ADDRESS_REPLACED, MAC_REPLACED].contains(&&*event.reason);
             if let Some(unsent_events) = self.unsent_events.get_mut(object) {
-                unsent_events.retain(|(by, event)| by != unit || facts.events.contains(event));
+                unsent_events
+                    .retain(|(by, event)| by != unit || facts.events.contains(event) || awaits_reply(event));
                 if unsent_events.is_empty() {
                     self.unsent_events.remove(object);
                 }

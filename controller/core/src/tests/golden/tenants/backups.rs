@@ -99,6 +99,17 @@ fn a_pod_whose_address_is_taken_gets_another_of_its_subnet() {
 }
 
 #[test]
+fn a_new_address_is_reported_whether_the_watch_or_the_reply_comes_first() {
+    let (mut bench, saved) = with_taken_address();
+    for restores in 1..=12 {
+        saved.restore(&mut bench);
+        let events = bench.processes.iter().flat_map(|process| &process.events);
+        assert_eq!(events.filter(|event| &*event.reason == "AddressReplaced").count(), restores);
+        delete(&mut bench, &pod("a"));
+    }
+}
+
+#[test]
 fn a_running_pod_never_gets_another_address() {
     let (mut bench, mut saved) = with_taken_address();
     saved.body["status"]["phase"] = "Running".into();
