@@ -4,7 +4,7 @@ use super::service::sharing;
 use super::{report, rows};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate};
-use crate::model::owner::GeneratedFor;
+use crate::model::owner::{GeneratedFor, first_vip};
 use crate::model::watched::Object;
 
 /// Whether an object was generated for an owner that does not exist, as one from a backup was.
@@ -16,6 +16,15 @@ pub(crate) fn is_orphan(view: &dyn View, object: &Object) -> bool {
 
 pub(super) fn collect(view: &dyn View, object: &Object, facts: &mut Facts) {
     let Some(owner) = GeneratedFor::of(object.meta()) else { return };
+    if let Object::Vip(vip) = object
+        && let Some(first) = first_vip(&vip.meta.name)
+    {
+        if view.vip(first).is_none_or(|first| first.deleting || first.lease.is_none()) {
+            rows::kube(facts, &object.reference(), &vip.meta.uid, Gate::Now, Fields::Absent);
+        }
+        return;
+    }
+
     let needed = match view.stores().owner(&owner) {
         Some(Object::Service(service)) => service.spec.load_balancer.is_some(),
         Some(_) => true,

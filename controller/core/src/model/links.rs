@@ -9,7 +9,7 @@ use crds::{keys, names, net};
 
 use super::compiled::Kind;
 use super::host_addresses;
-use super::owner::GeneratedFor;
+use super::owner::{GeneratedFor, first_vip};
 use super::settings::PoolSettings;
 use super::watched::{EXTERNAL_SETTINGS, Meta, Object, Protocol, ServiceSpec};
 
@@ -241,7 +241,8 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
         Object::OvnEip(_) => links.extend(is_announced(meta).then(announced_eips)),
         Object::Vip(vip) if meta.labels.contains_key(keys::LOAD_BALANCER_LABEL) => {
             links.extend(addresses(&vip.spec.v4_ip).chain(addresses(&vip.spec.v6_ip)));
-            links.extend(GeneratedFor::of(meta).map(|owner| Link::Owner(owner.uid.into())));
+            let owner = GeneratedFor::of(meta).filter(|_| first_vip(&meta.name).is_none());
+            links.extend(owner.map(|owner| Link::Owner(owner.uid.into())));
             links.extend(meta.annotations.get(keys::VPC).cloned().map(Link::Vpc))
         }
         Object::Vip(vip) if vip.spec.r#type == "switch_lb_vip" && !vip.spec.attach_subnets.is_empty() => {

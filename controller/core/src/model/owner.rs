@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crds::keys;
+use crds::net::Family;
 
 use super::compiled::{Kind, ObjectRef};
 use super::resource::Resource;
@@ -40,6 +41,16 @@ pub(crate) fn is_named_like_tenant_subnet(name: &str) -> bool {
     let stem = name.strip_prefix("t-").and_then(|rest| rest.strip_suffix("-net"));
     let hash = stem.and_then(|stem| stem.rsplit_once('-')).map(|(_, hash)| hash);
     hash.is_some_and(|hash| hash.len() == 10 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
+}
+
+/// The name of the Vip that adds an address of another family to a Service's Vip.
+pub(crate) fn second_vip(first: &str, family: Family) -> String {
+    format!("{first}-{}", if family == Family::V4 { "ipv4" } else { "ipv6" })
+}
+
+/// The reverse of [`second_vip`]; `None` for a Service's first Vip.
+pub(crate) fn first_vip(second: &str) -> Option<&str> {
+    second.strip_suffix("-ipv4").or_else(|| second.strip_suffix("-ipv6"))
 }
 
 fn kind_name(kind: Kind) -> &'static str {

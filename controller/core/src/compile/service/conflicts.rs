@@ -21,7 +21,7 @@ use crate::model::watched::Node;
 const PROBERS: usize = 2;
 
 impl Service<'_> {
-    fn has_published(&self, ip: IpAddr) -> bool {
+    pub(super) fn has_published(&self, ip: IpAddr) -> bool {
         self.spec.load_balancer.iter().flat_map(|asked| &asked.ingress).any(|ingress| ingress.ip == Some(ip))
     }
 

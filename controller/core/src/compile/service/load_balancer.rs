@@ -12,13 +12,13 @@ use serde_json::json;
 
 use super::announce::Announcers;
 use super::pools::{self, Pool};
-use super::{Home, Service, sharing};
+use super::{Home, Service, second_family, sharing};
 use crate::compile::report::{self, Outcome, invalid, problem, text};
 use crate::compile::view::View;
 use crate::compile::{quota, rows};
 use crate::model::compiled::{Fields, Gate, Kind, KubeFact, ObjectRef};
 use crate::model::links::Link;
-use crate::model::owner::GeneratedFor;
+use crate::model::owner::{GeneratedFor, second_vip};
 use crate::model::projected::{Allocation, AllocationStatus};
 use crate::model::watched::{Ingress, LoadBalancer, Meta, Object, Vip};
 
@@ -26,7 +26,7 @@ pub(super) const NOT_ALLOCATED: &str = "LoadBalancerNotAllocated";
 
 /// Where a Service gets its addresses, and which ones if they are known.
 pub(super) struct Choice<'a> {
-    pool: Pool<'a>,
+    pub(super) pool: Pool<'a>,
     pub(super) ips: DualIps,
 }
 
@@ -117,7 +117,7 @@ impl<'a> Service<'a> {
         }
 
         match (chosen, held) {
-            (Ok(None) | Err(_), Some(held)) => self.serve(meta, (&reference, asked), home, &held),
+            (Ok(None) | Err(_), Some(held)) => self.serve(meta, (asked, &pools), home, &held),
             // A Vip's addresses cannot change.
             (Ok(Some(_)), _)
                 if let Some(vip) = vip.filter(|_| state.as_ref().is_some_and(|it| it.lease.is_some())) =>
@@ -142,8 +142,14 @@ impl<'a> Service<'a> {
         }
     }
 
-    /// The name of the Vip that the Service owns, or would create. It may have passed earlier ones on to other Services.
+    /// The name of the Vip that is being compiled.
     pub(super) fn vip_name(&self) -> Arc<str> {
+        let first = self.first_vip_name();
+        self.only_family.map(|family| second_vip(&first, family).into()).unwrap_or(first)
+    }
+
+    /// The name of the Vip that the Service owns, or would create. It may have passed earlier ones on to other Services.
+    fn first_vip_name(&self) -> Arc<str> {
         let stores = self.view.stores();
         let uid = &self.spec.uid;
         if let Some(vip) = sharing::vip_of(self.view, uid) {
@@ -172,8 +178,8 @@ impl<'a> Service<'a> {
             Some((provider, subnet)) => (pools::of_provider(self.view, provider), subnet),
             None => (pools::designated(self.view), &asked.pool),
         };
-        if let Some(name) = named {
-            pools.retain(|pool| pool.meta().name == *name);
+        if let Some(names) = named {
+            pools.retain(|pool| crds::spelling::entries(names).any(|name| *pool.meta().name == *name));
         } else if names_replaced_pool(asked, &pools) {
             pools.retain(|pool| asked.foreign_pool.iter().all(|name| pool.replaces(name)));
         } else if !asked.by_class && self.provider(asked).is_none() {
@@ -225,7 +231,12 @@ impl<'a> Service<'a> {
     }
 
     pub(super) fn families(&self) -> impl Iterator<Item = Family> + Clone + use<'a> {
-        self.spec.cluster_ips.iter().map(Family::of)
+        let only = self.only_family;
+        self.spec
+            .cluster_ips
+            .iter()
+            .map(Family::of)
+            .filter(move |family| only.is_none_or(|only| only == *family))
     }
 
     pub(super) fn requested(&self, asked: &LoadBalancer) -> Outcome<DualIps> {
@@ -234,7 +245,7 @@ impl<'a> Service<'a> {
             let Ok(ip) = text.parse::<IpAddr>() else {
                 return invalid(format!("the requested load balancer address {text:?} is not an IP address"));
             };
-            if !self.families().any(|family| family == Family::of(&ip)) {
+            if !self.spec.cluster_ips.iter().any(|own| own.is_ipv4() == ip.is_ipv4()) {
                 return invalid(format!(
                     "the requested address {ip} is of a family that ipFamilies does not have"
                 ));
@@ -244,7 +255,7 @@ impl<'a> Service<'a> {
             }
             ips.push(ip);
         }
-        Ok(dual(ips.into_iter()))
+        Ok(dual(ips.into_iter().filter(|ip| self.families().any(|family| family == Family::of(ip)))))
     }
 
     /// Whether a Vip has what the Service asks for.
@@ -258,10 +269,21 @@ impl<'a> Service<'a> {
         let named =
             asked.pool.is_some() || self.provider(asked).is_some() || names_replaced_pool(asked, pools);
         let has = |family| held.allocation.ips().any(|ip| Family::of(&ip) == family);
-        let should_have = |family| self.families().any(|own| own == family) && held.pool.has(family);
+        let beyond = self.family_beyond(held);
+        let second = beyond.and_then(|family| second_family::held(self.view, held, family));
+        let delegated = beyond.filter(|family| second.is_some() || !held.pool.has(*family));
+        let should_have = |family| {
+            self.families().any(|own| own == family) && held.pool.has(family) && Some(family) != delegated
+        };
+        // The owner can still ask its second Vip for an address, and a Service that shares cannot.
+        let is_own = GeneratedFor::of(&held.vip.meta).is_some_and(|owner| *owner.uid == *self.spec.uid);
+        let gives = |ip: IpAddr| {
+            (is_own && Some(Family::of(&ip)) == delegated)
+                || [held].into_iter().chain(&second).any(|vip| vip.ips().iter().any(|own| own == ip))
+        };
         held.pool.serves(self.view, vpc)
             && (!named || pools.iter().any(|pool| pool.reference() == held.pool.reference()))
-            && wanted.iter().all(|ip| held.allocation.ips().any(|own| own == ip))
+            && wanted.iter().all(gives)
             && [Family::V4, Family::V6].into_iter().all(|family| has(family) == should_have(family))
     }
 
@@ -282,13 +304,17 @@ impl<'a> Service<'a> {
         }
         let mut usable = self.usable(asked, pools, vpc)?;
         self.await_former(asked)?;
-        // A pool with all of the Service's families goes first.
-        usable.sort_by_key(|pool| !self.families().all(|family| pool.has(family)));
+        // A pool with all of the Service's families goes first, and then one with the family that it cannot drop.
+        usable.sort_by_key(|pool| self.families().map(|family| !pool.has(family)).collect::<Vec<_>>());
 
         let excluded = self.provider(asked).is_some() && !self.restricted;
         let legacy = self.kube_ovn_deployment(asked).is_some();
         let is_free = |pool: &Pool<'_>, ip| {
-            let own = |port: &Arc<str>| held.is_some_and(|held| held.allocation.port == *port);
+            let own = |port: &Arc<str>| {
+                let second = || view.vip(&second_vip(&self.first_vip_name(), Family::of(&ip)));
+                held.is_some_and(|held| held.allocation.port == *port)
+                    || second().is_some_and(|second| second.port == *port)
+            };
             self.conflict(ip).is_none()
                 && (legacy || view.holder(&pool.subnet_name, ip).as_ref().is_none_or(own))
         };
@@ -299,23 +325,35 @@ impl<'a> Service<'a> {
             dual(
                 wanted
                     .iter()
+                    .filter(|ip| pool.has(Family::of(ip)))
                     .chain(ips.filter(|ip| pool.contains(view, *ip, excluded) && is_free(pool, *ip))),
             )
         };
-        if let Some(first) = wanted.iter().next() {
-            usable.retain(|pool| wanted.iter().all(|ip| pool.contains(view, ip, excluded)));
-            let Some(pool) = usable.first() else {
+        for ip in wanted.iter() {
+            let Some(pool) = usable.iter().find(|pool| pool.contains(view, ip, excluded)) else {
                 return problem(
                     NOT_ALLOCATED,
-                    format!("no pool that the Service may use has the address {first}"),
+                    format!("no pool that the Service may use has the address {ip}"),
                 );
             };
-            if let Some(conflict) = wanted.iter().find_map(|ip| self.conflict(ip)) {
+            if let Some(conflict) = self.conflict(ip) {
                 return problem(NOT_ALLOCATED, format!("the requested address {conflict}"));
             }
-            if let Some(taken) = wanted.iter().find(|ip| !is_free(pool, *ip)) {
-                return problem(NOT_ALLOCATED, format!("the requested address {taken} is in use"));
+            if !is_free(pool, ip) {
+                return problem(NOT_ALLOCATED, format!("the requested address {ip} is in use"));
             }
+        }
+        // An address of a family that the pool lacks is left to a second Vip.
+        usable.retain(|pool| {
+            wanted.iter().all(|ip| pool.contains(view, ip, excluded) || !pool.has(Family::of(&ip)))
+        });
+        if usable.is_empty() {
+            return problem(
+                NOT_ALLOCATED,
+                format!(
+                    "the requested addresses {wanted} are in two pools with both families; use one of them"
+                ),
+            );
         }
         let mut choices: Vec<_> =
             usable.iter().map(|pool| Choice { ips: former(pool), pool: pool.clone() }).collect();
@@ -393,32 +431,45 @@ impl<'a> Service<'a> {
     fn serve(
         &mut self,
         meta: &Meta,
-        (vip, asked): (&ObjectRef, &LoadBalancer),
+        (asked, pools): (&LoadBalancer, &[Pool<'a>]),
         home: Option<Home<'_>>,
         held: &Held<'a>,
     ) {
+        let vip = report::reference(held.vip);
+        self.mark(Some(&vip.name));
+        if !self.serve_vip(meta, (&vip, asked), home, held) {
+            return;
+        }
+
+        let second = self.serve_second_family(meta, (asked, pools), home, held);
+        let ips = dual(held.allocation.ips().chain(second));
+        // A node would send the connections to the pods with the same addresses in the default VPC.
+        let by_nodes = home.is_some_and(|(vpc, _)| *vpc == self.view.config().cluster_router);
+        self.publish(&Vec::from_iter(ips.iter().map(|ip| Ingress::new(Some(ip), !by_nodes))));
+    }
+
+    /// States a Vip that has its addresses, and serves them. Returns false while nodes still probe them.
+    pub(super) fn serve_vip(
+        &mut self,
+        meta: &Meta,
+        (vip, asked): (&ObjectRef, &LoadBalancer),
+        home: Option<Home<'_>>,
+        held: &Held<'a>,
+    ) -> bool {
         let announcers =
             home.map(|(vpc, _)| self.announcers(vpc, &held.pool, held.ips())).unwrap_or_default();
         self.state_vip(meta, vip, &Choice { pool: held.pool.clone(), ips: held.ips() }, &announcers);
-        self.mark(Some(&vip.name));
         if announcers.probers.is_some() {
-            return;
+            return false;
         }
         let by_nodes = home.is_some_and(|(vpc, _)| *vpc == self.view.config().cluster_router);
         if let Some(home) = home.filter(|(vpc, _)| !by_nodes && held.pool.serves(self.view, vpc)) {
             self.serve_on_router(home, &held.allocation, &asked.source_ranges);
         }
-        if !self.families().all(|family| held.pool.has(family)) {
-            self.warn(&format!(
-                "{} has addresses of only one of the Service's families",
-                held.pool.reference()
-            ));
-        }
-        // A node would send the connections to the pods with the same addresses in the default VPC.
-        self.publish(&Vec::from_iter(held.allocation.ips().map(|ip| Ingress::new(Some(ip), !by_nodes))));
+        true
     }
 
-    fn state_vip(
+    pub(super) fn state_vip(
         &mut self,
         meta: &Meta,
         vip: &ObjectRef,

@@ -11,13 +11,14 @@ mod node_port;
 pub(super) mod pools;
 mod precedence;
 mod router;
+mod second_family;
 pub(super) mod sharing;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use crds::net;
+use crds::net::{self, Family};
 
 use super::{balancer, rows};
 use crate::compile::lookup::lb_rules;
@@ -61,6 +62,8 @@ struct Service<'a> {
     restricted: bool,
     /// Which budget it is over.
     excess: Option<String>,
+    /// While it gets an address from a second pool, that address's family.
+    only_family: Option<Family>,
     facts: Facts,
 }
 
@@ -82,7 +85,7 @@ pub(super) fn compile(view: &dyn View, parsed: &Parsed<ServiceSpec>) -> Facts {
     let object = ObjectRef::namespaced(Kind::Service, meta.namespace.clone(), meta.name.clone());
     let flows = restricted.then(|| view.stores().service_flows(parsed));
     let excess = flows.and_then(|flows| view.stores().excess("Service", &meta.namespace, flows));
-    let mut service = Service { view, spec, object, restricted, excess, facts };
+    let mut service = Service { view, spec, object, restricted, excess, only_family: None, facts };
     if !config.enable_lb {
         service.load_balancer(meta, Some((&config.cluster_router, &[])));
         return service.facts;

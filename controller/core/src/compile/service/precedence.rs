@@ -40,6 +40,7 @@ impl<'a> Service<'a> {
             object: ObjectRef::namespaced(Kind::Service, meta.namespace.clone(), meta.name.clone()),
             restricted: view.stores().is_restricted(&meta.namespace),
             excess: None,
+            only_family: None,
             facts: Facts::default(),
         };
         // Its budget can keep a restricted namespace's Service from being served.

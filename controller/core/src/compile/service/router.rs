@@ -71,8 +71,11 @@ impl Service<'_> {
                     self.admit_only(&ranges, (vpc, &address.subnet), ip, protocol);
                 }
             }
+            let mut name =
+                format!("service_{}_{}_{}", self.object.namespace, self.object.name, protocol.name());
+            name.extend(self.only_family.map(|family| format!("_{family}").to_lowercase()));
             RuleBalancer {
-                name: format!("service_{}_{}_{}", self.object.namespace, self.object.name, protocol.name()),
+                name,
                 vpc,
                 protocol,
                 affinity: spec.affinity.is_some(),

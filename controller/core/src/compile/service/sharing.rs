@@ -8,15 +8,15 @@ use std::sync::Arc;
 
 use crds::keys;
 
-use super::Service;
-use super::load_balancer::{Choice, Held, NOT_ALLOCATED};
+use super::load_balancer::{Choice, Held, NOT_ALLOCATED, dual};
 use super::pools::{self, Pool};
+use super::{Service, second_family};
 use crate::compile::report::{self, Outcome, problem};
 use crate::compile::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{Fields, Gate, Kind};
 use crate::model::links::{self, Link};
-use crate::model::owner::GeneratedFor;
+use crate::model::owner::{GeneratedFor, first_vip};
 use crate::model::watched::{Ingress, LoadBalancer, Meta, Object, ServiceSpec, Vip};
 
 const NOT_SHARED: &str = "LoadBalancerNotShared";
@@ -93,10 +93,7 @@ pub(in crate::compile) fn release(view: &dyn View, vip: &Vip) -> Fields {
 pub(super) fn check_move<'a>(choice: Option<Choice<'a>>, shared: &Held<'_>) -> Outcome<Option<Choice<'a>>> {
     let is_shared = |ip| shared.ips().iter().any(|other| other == ip);
     if choice.as_ref().is_some_and(|choice| choice.ips.iter().any(is_shared)) {
-        return problem(
-            NOT_ALLOCATED,
-            "Services that share an address must have the same addresses in both families",
-        );
+        return problem(NOT_ALLOCATED, SAME_ADDRESSES);
     }
     Ok(choice)
 }
@@ -126,6 +123,8 @@ fn check_use(view: &dyn View, own: Peer<'_>, host: &Held<'_>) -> Result<(), Stri
     }
 }
 
+pub(super) const SAME_ADDRESSES: &str =
+    "Services that share an address must have the same addresses in both families";
 const SAME_NODES: &str =
     "all Services on an address need externalTrafficPolicy Cluster, or Local and the same selector";
 
@@ -155,7 +154,7 @@ impl<'a> Service<'a> {
                 (Ok(()), Some(held)) => self.release(held.vip),
                 // The nodes are still probing the address.
                 (Ok(()), None) if !owner(view, host.vip).is_some_and(|owner| owner.shows(&host)) => {}
-                (Ok(()), None) => self.join(&host),
+                (Ok(()), None) => self.join(own, &host),
             }
             return true;
         }
@@ -168,9 +167,14 @@ impl<'a> Service<'a> {
     /// The Vips that the Service could move to: that of the address it asks for or, if it has no address, those of its key.
     /// A restored Service prefers its former address, shared or not.
     fn candidates(&self, own: Peer<'_>, pools: &[Pool<'a>], has_vip: bool) -> Vec<Held<'a>> {
+        let former = self.former(own.asked);
+        let can_have_former = || {
+            former.iter().all(|ip| self.vips_of_others(*ip).next().is_none())
+                && pools.iter().any(|pool| self.has_former_address_in(own.asked, pool))
+        };
         let vips: Vec<_> = match self.requested(own.asked).map(|ips| ips.iter().next()) {
             Ok(Some(ip)) => self.vips_of_others(ip).collect(),
-            Ok(None) if pools.iter().any(|pool| self.has_former_address_in(own.asked, pool)) => Vec::new(),
+            Ok(None) if can_have_former() => Vec::new(),
             Ok(None) if !has_vip && own.asked.ingress.is_empty() => {
                 self.with_same_key(own.asked).filter_map(|peer| vip_of(self.view, &peer.spec.uid)).collect()
             }
@@ -178,7 +182,6 @@ impl<'a> Service<'a> {
         };
         let hosts = vips.into_iter().filter_map(|vip| Held::of(self.view, vip));
         let mut hosts: Vec<_> = hosts.filter(|host| !own.shows(host)).collect();
-        let former = self.former(own.asked);
         hosts.sort_by_key(|host| !host.ips().iter().any(|ip| former.contains(&ip)));
         hosts
     }
@@ -230,16 +233,29 @@ impl<'a> Service<'a> {
                 host.ips()
             ));
         }
-        self.join(&host);
+        self.join(own, &host);
         true
     }
 
-    fn join(&mut self, host: &Held<'_>) {
+    /// The address of the host's second Vip, once its owner shows it and if the Service may use it too.
+    fn second_address_of(&self, own: Peer<'_>, host: &Held<'_>) -> Option<IpAddr> {
+        let view = self.view;
+        let second = second_family::held(view, host, self.family_beyond(host)?)?;
+        let may_join = || {
+            owner(view, host.vip).is_some_and(|owner| owner.shows(&second))
+                && second.pool.admits(view, &own.meta.namespace, &view.config().cluster_router)
+        };
+        let may_use = (own.shows(&second) || may_join()) && check_use(view, own, &second).is_ok();
+        second.ips().iter().find(|_| may_use)
+    }
+
+    fn join(&mut self, own: Peer<'_>, host: &Held<'_>) {
         if let Some(unused) = vip_of(self.view, &self.spec.uid) {
             self.release(unused);
         }
         self.mark(Some(&host.vip.meta.name));
-        self.publish(&Vec::from_iter(host.ips().iter().map(|ip| Ingress::new(Some(ip), false))));
+        let ips = dual(host.ips().iter().chain(self.second_address_of(own, host)));
+        self.publish(&Vec::from_iter(ips.iter().map(|ip| Ingress::new(Some(ip), false))));
     }
 
     pub(super) fn release(&mut self, vip: &Vip) {
@@ -259,10 +275,14 @@ impl<'a> Service<'a> {
         link.into_iter().flat_map(move |link| services(view, link)).take(MAX_SERVICES)
     }
 
-    /// The Vips of other Services that have an address, or ask for it.
+    /// The Vips of other Services that have an address, or ask for it. A second Vip counts as its first.
     fn vips_of_others(&self, ip: IpAddr) -> impl Iterator<Item = &'a Vip> + use<'a> {
         let uid = &*self.spec.uid;
-        let vips = self.view.stores().linked::<Vip>(Link::Address(ip)).map(Arc::as_ref);
+        let stores = self.view.stores();
+        let vips = stores.linked::<Vip>(Link::Address(ip));
+        let vips = vips
+            .filter_map(move |vip| first_vip(&vip.meta.name).map_or(Some(vip), |name| stores.named(name)));
+        let vips = vips.map(Arc::as_ref);
         vips.filter(move |vip| GeneratedFor::of(&vip.meta).is_some_and(|owner| owner.uid != uid))
     }
 

@@ -9,6 +9,7 @@ mod lb_rules;
 mod load_balancers;
 mod nat;
 mod own_networks;
+mod pool_per_family;
 mod security_groups;
 mod settings;
 mod shared_addresses;
