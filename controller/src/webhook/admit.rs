@@ -146,8 +146,7 @@ impl Reviewer {
             sleep(Duration::from_millis(pause)).await;
             review = ask().await?;
         }
-        references::remove_outdated(&self.api, &mut review.refusals).await;
-        references::remove_outdated(&self.api, &mut review.warnings).await;
+        references::remove_outdated(&self.api, &mut review).await;
         Some(review)
     }
 }

@@ -125,6 +125,9 @@ pub(crate) fn candidate(view: &dyn view::View, found: &Object) -> Facts {
         Object::NetworkPolicy(_) => Facts::default(),
         _ => object(view, found),
     };
+    if let Object::Vpc(vpc) = found {
+        service_link::settings::review(view, vpc, &mut facts);
+    }
     if let Some(warning) = annotations::ineffective(found.kind(), found.meta()) {
         rows::warning(&mut facts, &found.reference(), &found.meta().uid, "UnknownAnnotation", &warning);
     }

@@ -11,11 +11,14 @@ use crate::model::cost;
 use crate::model::isolation::OVER_BUDGET;
 use crate::model::kinds::HasKind;
 use crate::model::projected::{SubnetView, VpcView};
+use crate::model::resource::Resource;
+use crate::model::review::{Cause, Explanation, Missing};
 use crate::model::validate::subnet::MAX_LABEL;
 use crate::model::validate::{excerpt, summary};
 use crate::model::watched::Payload;
 
 const PENDING: &str = "Pending";
+const INVALID: &str = "InvalidSpec";
 const VPC_EIP: &str = "ovn.kubernetes.io/vpc_eip";
 
 /// Why an object is not ready.
@@ -23,24 +26,36 @@ const VPC_EIP: &str = "ovn.kubernetes.io/vpc_eip";
 pub(super) struct Problem {
     pub(super) reason: Arc<str>,
     pub(super) message: String,
-    /// The cause is in an object that the spec refers to.
-    inherited: bool,
+    cause: Option<Box<Cause>>,
 }
 
 impl Problem {
     pub(super) fn is_pending(&self) -> bool {
         *self.reason == *PENDING
     }
+
+    pub(super) fn is_invalid(&self) -> bool {
+        *self.reason == *INVALID
+    }
+
+    pub(super) fn because(self, cause: Cause) -> Self {
+        Self { cause: Some(Box::new(cause)), ..self }
+    }
+
+    /// The same problem in other words.
+    pub(super) fn reworded(self, message: &str) -> Self {
+        Self { message: excerpt(message, 1000), ..self }
+    }
 }
 
 pub(super) type Outcome<T = ()> = Result<T, Problem>;
 
 pub(super) fn problem<T>(reason: &str, message: impl Into<String>) -> Outcome<T> {
-    Err(Problem { reason: reason.into(), message: excerpt(&message.into(), 1000), inherited: false })
+    Err(Problem { reason: reason.into(), message: excerpt(&message.into(), 1000), cause: None })
 }
 
 pub(super) fn invalid<T>(message: impl Into<String>) -> Outcome<T> {
-    problem("InvalidSpec", message)
+    problem(INVALID, message)
 }
 
 pub(super) fn conflict<T>(message: impl Into<String>) -> Outcome<T> {
@@ -57,7 +72,12 @@ pub(super) fn found<T>(object: Option<T>, kind: &str, name: &str) -> Outcome<T> 
     match object {
         Some(object) => Ok(object),
         None if name.is_empty() => invalid(format!("the spec names no {kind}")),
-        None => problem("NotFound", format!("{kind} {name} does not exist")),
+        None => problem("NotFound", format!("{kind} {name} does not exist")).map_err(|problem| {
+            match Resource::find(kind).filter(|resource| !resource.namespaced) {
+                Some(resource) => problem.because(Cause::Missing(Missing::object(resource.kind, name))),
+                None => problem,
+            }
+        }),
     }
 }
 
@@ -65,8 +85,12 @@ pub(super) fn found<T>(object: Option<T>, kind: &str, name: &str) -> Outcome<T> 
 pub(super) fn subnet(view: &dyn View, name: &str) -> Outcome<Arc<SubnetView>> {
     let subnet = found(view.subnet(name), "Subnet", name)?;
     match &subnet.invalid {
-        Some((_, message)) => invalid(format!("Subnet {name} cannot be used: {message}"))
-            .map_err(|problem| Problem { inherited: true, ..problem }),
+        Some((_, message)) => {
+            let vpc = &subnet.spec.vpc;
+            let missing = view.vpc(vpc).is_none().then(|| Missing::object(Kind::Vpc, vpc));
+            invalid(format!("Subnet {name} cannot be used: {message}"))
+                .map_err(|problem| problem.because(Cause::Inherited(missing)))
+        }
         None => Ok(subnet),
     }
 }
@@ -107,11 +131,16 @@ pub(super) fn ready<V>(facts: &mut Facts, object: &ObjectRef, uid: &Arc<str>, ou
     if outcome.as_ref().is_err_and(|problem| !problem.is_pending()) {
         rows::warning(facts, object, uid, why.0, why.1);
     }
-    if outcome.as_ref().is_err_and(|problem| problem.inherited) {
-        facts.inherited_problem = Some(why.1.into());
+    if let Err(Problem { message, cause: Some(cause), .. }) = outcome {
+        explain(facts, message, Cause::clone(cause));
     }
     rows::condition(facts, object, uid, gate, ("Ready", outcome.is_ok()), why);
     gate
+}
+
+/// Tells the webhook the cause of the condition or event with this message.
+pub(super) fn explain(facts: &mut Facts, message: &str, cause: Cause) {
+    facts.explanation = Some(Box::new(Explanation { message: message.into(), cause }));
 }
 
 /// States the `Degraded` condition: the parts of the spec that have no effect.

@@ -81,7 +81,7 @@ fn rows(view: &dyn View, group: &SecurityGroup, facts: &mut Facts) -> Outcome {
         rows::root(Table::AddressSet, &address_set(name, family).key).ids(&[("sg", name)]).add(facts);
     }
     let tier = DEFAULT_TIER + i64::from(spec.tier == 1);
-    let (mut reason, mut problems, mut portless) = (None, Vec::new(), Vec::new());
+    let (mut first, mut problems, mut portless) = (None, Vec::new(), Vec::new());
     for (direction, field, rules) in [
         (Direction::Ingress, "ingressRules", &spec.ingress_rules),
         (Direction::Egress, "egressRules", &spec.egress_rules),
@@ -112,7 +112,7 @@ fn rows(view: &dyn View, group: &SecurityGroup, facts: &mut Facts) -> Outcome {
                     };
                     acls.extend(dropped.map(|matching| (priority, matching, "drop")));
                     problems.push(format!("{field}[{index}]: {}, so {effect}", problem.message));
-                    reason.get_or_insert(problem.reason);
+                    first.get_or_insert(problem);
                 }
             }
         }
@@ -126,7 +126,7 @@ fn rows(view: &dyn View, group: &SecurityGroup, facts: &mut Facts) -> Outcome {
         let message = format!("{rules}: ports need protocol tcp or udp, so the rule matches every port");
         rows::warning(facts, &report::reference(group), &group.meta.uid, "IneffectiveValue", &message);
     }
-    reason.zip(summary(&problems)).map_or(Ok(()), |(reason, message)| report::problem(&reason, message))
+    first.zip(summary(&problems)).map_or(Ok(()), |(first, message)| Err(first.reworded(&message)))
 }
 
 /// The match fields of the remote and the local address.

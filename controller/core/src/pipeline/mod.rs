@@ -7,6 +7,7 @@
 
 mod audit;
 mod flows;
+mod generated;
 mod history;
 mod inspect;
 mod intake;
@@ -26,6 +27,7 @@ use crate::model::dependencies::ReadKey;
 use crate::model::io::{Input, Output};
 use crate::model::isolation::{Isolation, NOT_ADMITTED, OVER_BUDGET, RESTRICTED};
 use crate::model::projected::UnitKey;
+pub use crate::model::review::Missing;
 use crate::model::update::Update;
 use crate::reconcile::commit::{self, Commit};
 use crate::reconcile::desired::Desired;

@@ -66,7 +66,7 @@ impl Core {
     }
 
     /// Allocates and compiles as a leader would, and returns the units that changed.
-    fn settle_as_leader(&mut self) -> BTreeSet<UnitKey> {
+    pub(super) fn settle_as_leader(&mut self) -> BTreeSet<UnitKey> {
         self.world.settle_leases(true);
         self.compile()
     }
@@ -106,6 +106,7 @@ impl Fork {
             core.world.insert(self.unix_s, object);
         }
         units.extend(core.settle_as_leader());
+        let generated = core.store_generated(&mut units);
 
         let mut events: Vec<_> = core.world.take_events().into_iter().map(|pending| pending.event).collect();
         let mut problems = BTreeSet::new();
@@ -121,7 +122,8 @@ impl Fork {
             events.extend(facts.events);
             for fact in facts.kube {
                 if let Fields::Condition { r#type, status: false, message, .. } = fact.fields
-                    && matches!(&*r#type, "Validated" | "Ready")
+                    // Some become ready only once their rows are in the database.
+                    && (&*r#type == "Validated" || (&*r#type == "Ready" && !generated.contains(&fact.object)))
                 {
                     let (object, rejected) = (fact.object.to_string(), &*r#type == "Validated");
                     problems.insert(Problem { object, message: message.to_string(), rejected });

@@ -1,14 +1,14 @@
 //! The decisions of the admission webhook. They read the live state and compile one unit, so their cost does not grow
 //! with the cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelectorRequirement;
 
 use super::Core;
 use crate::compile;
 use crate::model::compiled::{Fields, Kind, ObjectRef};
-use crate::model::review::{Finding, Severity};
+use crate::model::review::{Cause, Finding, Missing, Severity};
 use crate::model::update::Decoded;
 use crate::model::watched::Object;
 use crate::reconcile::engine::look;
@@ -34,6 +34,8 @@ pub struct Review {
     pub refusals: Vec<String>,
     /// Problems that may pass.
     pub warnings: Vec<String>,
+    /// The refusals and warnings that hold only while something is missing.
+    pub missing: BTreeMap<String, Missing>,
     /// For each interface of a new pod that not all nodes can serve, the alternative requirements for its node.
     pub placement: Vec<Vec<Vec<LabelSelectorRequirement>>>,
 }
@@ -75,9 +77,12 @@ impl Core {
                 old.and_then(|old| review::deletion_objection(&self.world, old)).into_iter().collect()
             }
         };
-        for Finding { message, severity } in findings {
+        for Finding { message, severity, missing } in findings {
+            review.missing.extend(missing.map(|missing| (message.clone(), missing)));
             if severity < refused { &mut review.warnings } else { &mut review.refusals }.push(message);
         }
+        review.refusals.dedup();
+        review.warnings.dedup();
         review.warnings.retain(|message| !review.refusals.contains(message));
         if let (None, Some(Object::Pod(pod))) = (old, new) {
             review.placement = review::node_requirements(&self.world, pod);
@@ -92,11 +97,9 @@ impl Core {
 
     /// Whether a Service lacks an address only for want of its namespace or that namespace's network. They decide its
     /// pools, and may have been created a moment ago.
-    fn awaits_pools(&self, service: &ObjectRef, message: &str) -> bool {
-        let stores = self.world.stores();
+    fn awaits_pools(&self, service: &ObjectRef, cause: Option<&Cause>) -> bool {
         let namespace = ObjectRef::cluster(Kind::Namespace, service.namespace.clone());
-        stores.object(&namespace).is_none()
-            || stores.awaits_own_network(&service.namespace).is_some_and(|it| message.starts_with(&it))
+        self.world.stores().object(&namespace).is_none() || cause == Some(&Cause::AwaitedNetwork)
     }
 
     fn findings_of(&self, object: &Object) -> BTreeSet<Finding> {
@@ -116,18 +119,19 @@ impl Core {
         let stored = self.world.stores().object(&reference);
         let replaces = stored.is_some_and(|stored| stored.meta().uid != object.meta().uid);
         for (reason, message) in conditions.chain(events.map(|event| (&event.reason, &event.message))) {
+            let cause = facts.explanation.as_ref().filter(|it| it.message == *message).map(|it| &it.cause);
             let severity = match &**reason {
                 "Pending" | "LoadBalancerNotAnnounced" => continue,
-                "LoadBalancerNotAllocated" if self.awaits_pools(&reference, message) => continue,
+                "LoadBalancerNotAllocated" if self.awaits_pools(&reference, cause) => continue,
                 "Conflict" | "QuotaExceeded" if replaces => continue,
-                "InvalidSpec" if facts.inherited_problem.as_ref() == Some(message) => Severity::OutOfOrder,
+                "InvalidSpec" if matches!(cause, Some(Cause::Inherited(_))) => Severity::OutOfOrder,
                 "NotAllowed" if awaits_class => Severity::OutOfOrder,
                 "Conflict" if has_derived_vpc(object) => Severity::OutOfOrder,
                 "InvalidSpec" | "Conflict" | "NotAllowed" | "QuotaExceeded" => Severity::Refusal,
                 "NotFound" if NEED_REFERENCES.contains(&object.kind()) => Severity::OutOfOrder,
                 _ => Severity::Warning,
             };
-            found.insert(severity.of(message));
+            found.insert(severity.of(message).because(cause.and_then(Cause::missing)));
         }
         found
     }

@@ -89,7 +89,7 @@ impl World {
         }
     }
 
-    fn asked_subnet(&self, eip: &OvnEip) -> Arc<str> {
+    pub(super) fn asked_subnet(&self, eip: &OvnEip) -> Arc<str> {
         match &*eip.spec.external_subnet {
             "" => self.config.external_gateway_switch.clone(),
             name => name.into(),

@@ -21,6 +21,7 @@ mod intake;
 mod ip_requests;
 mod kubevirt;
 mod lookup;
+mod missing;
 mod name_collisions;
 mod nat;
 mod networks;

@@ -13,7 +13,7 @@ use crate::model::projected::nat_port;
 use crate::model::watched::{DEFAULT_EXTERNAL_SUBNET, IptablesEip, Object};
 
 /// Its subnet, which the label fixes once it has an address.
-fn subnet_of(eip: &IptablesEip) -> &str {
+pub(super) fn subnet_of(eip: &IptablesEip) -> &str {
     let label = eip.meta.labels.get(keys::SUBNET_LABEL);
     match label.filter(|name| !eip.status.ip.is_empty() && !name.is_empty()) {
         Some(name) => name,

@@ -7,14 +7,14 @@ use crds::{keys, names};
 use super::allocations::Owner;
 use super::availability::Term;
 use super::ip_requests::{Demand, RequestState, Requested};
-use super::{World, backups, eips, project, vips, vpcs};
+use super::{World, backups, eips, missing, project, vips, vpcs};
 use crate::ipam::{Choice, Error, Request};
 use crate::model::compiled::Kind;
 use crate::model::links::Link;
 use crate::model::projected::{PodView, nat_port};
 use crate::model::reasons::ADDRESS_REPLACED;
-use crate::model::review::Finding;
 use crate::model::review::Severity::{OutOfOrder, Refusal, Warning};
+use crate::model::review::{Finding, Missing};
 use crate::model::settings::PoolSettings;
 use crate::model::validate::accepted::STAYS_IN_EFFECT;
 use crate::model::watched::{Ip, IpPool, Meta, Object, Pod, Subnet};
@@ -58,15 +58,19 @@ pub(crate) fn objections(world: &World, object: &Object) -> Vec<Finding> {
         _ => Ok(None),
     };
     let checked = asked.and_then(|request| request.map_or(Ok(()), |request| world.ipam.check(&request)));
-    found.extend(checked.err().as_ref().map(finding));
+    found.extend(
+        checked.err().map(|error| finding(&error).because(missing::of_address(world, object, &error))),
+    );
     found
 }
 
 fn subnet_objections(world: &World, subnet: &Subnet) -> Vec<Finding> {
     let name = &subnet.meta.name;
     let rejected = world.with_context(true, |around| world.acceptance.try_out(around, subnet));
-    let rejected =
-        rejected.map(|(message, awaits_vpc)| if awaits_vpc { Warning } else { Refusal }.of(message));
+    let rejected = rejected.map(|(message, awaits_vpc)| match awaits_vpc {
+        true => Warning.of(message).because(missing::vpc(world, &subnet.spec.vpc)),
+        false => Refusal.of(message),
+    });
     let gateway = super::subnets::normalise(&world.config, name, &subnet.spec).0.gateway;
     let moves = world.subnet_views.get(name).is_some_and(|now| {
         now.spec.gateway.split_terminator(',').any(|old| !gateway.split(',').any(|new| new == old))
@@ -91,7 +95,9 @@ fn pool_objections(world: &World, pool: &IpPool) -> Vec<Finding> {
         Some(_) => Refusal,
     };
     let rejected = world.check_pool(&subnet, pool, &others).err();
-    let rejected = rejected.map(|problem| severity.of(format!("IPPool {name}: {problem}")));
+    let rejected = rejected.map(|problem| {
+        severity.of(format!("IPPool {name}: {problem}")).because(missing::subnet(world, &subnet))
+    });
     let settings =
         PoolSettings::of_pool(pool, false).problems().into_iter().map(|message| Refusal.of(message));
     rejected.into_iter().chain(settings).collect()
@@ -134,13 +140,15 @@ fn pod_objections(world: &World, pod: &Pod) -> Vec<Finding> {
             RequestState::Demand(demand) => demand,
             // The pod waits for its subnet, which may come later in the same manifest.
             RequestState::Refuse(error @ Error::Blocked(_)) => {
-                found.push(Warning.of(error));
+                found.push(Warning.of(error).because(missing::subnet_of_pod(world, &pod.meta, &owner)));
                 continue;
             }
             RequestState::Refuse(error) => {
-                let vip = pod.meta.annotations.get(keys::VIP);
-                let awaits_vip = vip.is_some_and(|name| error == vips::missing(name.trim()));
-                found.push(if awaits_vip { OutOfOrder.of(error) } else { finding(&error) });
+                let vip = pod.meta.annotations.get(keys::VIP).map(|name| name.trim());
+                found.push(match vip.filter(|name| error == vips::missing(name)) {
+                    Some(name) => OutOfOrder.of(error).because(Some(Missing::object(Kind::Vip, name))),
+                    None => finding(&error).because(missing::pool(world, &error)),
+                });
                 continue;
             }
             RequestState::Wait => continue,
@@ -149,12 +157,12 @@ fn pod_objections(world: &World, pod: &Pod) -> Vec<Finding> {
             found.push(Warning.of(replacement.message));
             continue;
         }
+        let waits = demand.request.subnets.first() == Some(&world.config.default_ls)
+            && world.namespace_subnets(namespace).contains(&world.config.default_ls)
+            && world.stores().awaits_own_network(namespace).is_some();
         match world.admit(&owner, demand) {
             RequestState::Demand(demand) => found.extend(address_objections(world, namespace, *demand)),
-            RequestState::Refuse(error) => {
-                let waits = world.stores().awaits_own_network(namespace) == Some(error.to_string());
-                found.push(if waits { Warning } else { OutOfOrder }.of(error));
-            }
+            RequestState::Refuse(error) => found.push(if waits { Warning } else { OutOfOrder }.of(error)),
             RequestState::Wait => {}
         }
     }

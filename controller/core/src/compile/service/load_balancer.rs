@@ -20,6 +20,7 @@ use crate::model::compiled::{Fields, Gate, Kind, KubeFact, ObjectRef};
 use crate::model::links::Link;
 use crate::model::owner::{GeneratedFor, second_vip};
 use crate::model::projected::{Allocation, AllocationStatus};
+use crate::model::review::Cause;
 use crate::model::watched::{Ingress, LoadBalancer, Meta, Object, Vip};
 
 pub(super) const NOT_ALLOCATED: &str = "LoadBalancerNotAllocated";
@@ -97,7 +98,9 @@ impl<'a> Service<'a> {
         if let Some(reason) =
             home.filter(|_| vip.is_none() && !marked).and_then(|home| self.awaited_network(home))
         {
-            return self.report(NOT_ALLOCATED, &format!("{reason}; the Service has no address yet"));
+            let message = format!("{reason}; the Service has no address yet");
+            report::explain(&mut self.facts, &message, Cause::AwaitedNetwork);
+            return self.report(NOT_ALLOCATED, &message);
         }
         let mut chosen = match home {
             Some((vpc, _)) => self.choose(meta, (asked, &pools), vpc, held.as_ref()),

@@ -3,10 +3,10 @@
 use crds::spec::{ServiceLink, VpcFields};
 
 use super::{clients, dns, placement, shared};
-use crate::compile::report::{Outcome, found, invalid, problem};
-use crate::compile::rows::NOT_YET;
+use crate::compile::report::{self, Outcome, Problem, found, invalid, problem};
+use crate::compile::rows::{self, NOT_YET};
 use crate::compile::view::View;
-use crate::model::compiled::{Kind, ObjectRef};
+use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::validate::accepted;
 use crate::model::watched::{Object, Parsed, ServiceSpec, Vpc};
 
@@ -20,13 +20,30 @@ pub(in crate::compile) fn of<'a>(view: &'a dyn View, name: &str) -> Option<(&'a 
     Some((vpc, fields))
 }
 
-/// Checks the settings of a class.
+/// Checks the settings of a class. A malformed entry goes before one that may still come to work.
 pub(in crate::compile) fn check(view: &dyn View, settings: &ServiceLink) -> Outcome {
-    check_cluster(view)?;
-    clients::check(&settings.export_to)?;
-    settings.dns.iter().try_for_each(|dns| dns::check(view, dns))?;
-    settings.shared_services.iter().try_for_each(|entry| shared::find(view, entry).map(drop))?;
-    placement::check(view, settings)
+    let problems = problems(view, settings).into_iter();
+    problems.min_by_key(|problem| !problem.is_invalid()).map_or(Ok(()), Err)
+}
+
+/// Warns about the settings of a Vpc that is not stored yet, for the webhook.
+pub(in crate::compile) fn review(view: &dyn View, vpc: &Vpc, facts: &mut Facts) {
+    let fields = &vpc.spec.added;
+    let mut found: Vec<_> = fields.service_link.iter().flat_map(|link| problems(view, link)).collect();
+    let exports = fields.exported_services.iter().map(|entry| service(view, "exportedServices", entry));
+    found.extend(exports.filter_map(Result::err).filter(Problem::is_invalid));
+
+    for problem in found {
+        rows::warning(facts, &report::reference(vpc), &vpc.meta.uid, &problem.reason, &problem.message);
+    }
+}
+
+fn problems(view: &dyn View, settings: &ServiceLink) -> Vec<Problem> {
+    let mut checks = vec![check_cluster(view), clients::check(&settings.export_to)];
+    checks.extend(settings.dns.iter().map(|dns| dns::check(view, dns)));
+    checks.extend(settings.shared_services.iter().map(|entry| shared::find(view, entry).map(drop)));
+    checks.push(placement::check(view, settings));
+    checks.into_iter().filter_map(Result::err).collect()
 }
 
 pub(super) fn check_cluster(view: &dyn View) -> Outcome {

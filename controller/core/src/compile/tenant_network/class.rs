@@ -13,6 +13,7 @@ use crate::compile::{rows, service_link, steering};
 use crate::model::compiled::{Facts, Kind};
 use crate::model::isolation::RESTRICTED;
 use crate::model::projected::EXTERNAL_TAKES;
+use crate::model::review::{Cause, Missing};
 use crate::model::watched::{Node, TenantNetworkClass};
 
 pub(super) const NOT_ALLOWED: &str = "NotAllowed";
@@ -67,10 +68,13 @@ pub(super) fn of<'a>(view: &'a dyn View, namespace: &Arc<str>) -> Outcome<&'a Te
         None if view.stores().is_restricted(namespace) => {
             problem(NOT_ALLOWED, format!("no TenantNetworkClass selects namespace {namespace}"))
         }
-        None => problem(
-            NOT_ALLOWED,
-            format!("namespace {namespace} needs the label {}=restricted", crds::keys::ISOLATION_LABEL),
-        ),
+        None => {
+            let (key, value) = (crds::keys::ISOLATION_LABEL, "restricted");
+            let missing =
+                Missing { label: Some((key, value)), ..Missing::object(Kind::Namespace, namespace) };
+            problem(NOT_ALLOWED, format!("namespace {namespace} needs the label {key}={value}"))
+                .map_err(|problem| problem.because(Cause::Missing(missing)))
+        }
     }
 }
 

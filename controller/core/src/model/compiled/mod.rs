@@ -15,6 +15,7 @@ use ovsdb::Value;
 use serde::Serialize;
 
 use crate::model::projected::SharedUnit;
+use crate::model::review::Explanation;
 use crate::model::strings::StringMap;
 
 pub use crate::model::kinds::Kind;
@@ -347,7 +348,7 @@ pub(crate) struct Facts {
     /// Shared units that must exist for this one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) needs: Vec<Arc<SharedUnit>>,
-    /// The message of a reported problem whose cause is in another object. The webhook reads it.
+    /// Why the unit's object is not ready, for the webhook.
     #[serde(skip)]
-    pub(crate) inherited_problem: Option<Arc<str>>,
+    pub(crate) explanation: Option<Box<Explanation>>,
 }

@@ -4,11 +4,11 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::availability::racks;
-use super::networks::{all_rows, subnet};
+use super::networks::{add, all_rows, subnet};
 use super::{cluster, keys};
 use crate::model::compiled::Kind;
 use crate::model::objects::Object;
-use crate::pipeline::Review;
+use crate::pipeline::{Missing, Review};
 use crate::tests::sim::Bench;
 use crate::tests::sim::api::decode;
 
@@ -155,4 +155,80 @@ fn a_subnet_that_waits_for_its_vpc_is_refused_only_in_strict_order() {
     assert!(strict.refusals[0].contains("Subnet early cannot be used"), "{strict:?}");
     let any = bench.core().review_in_any_order(None, Some(&gateway));
     assert_eq!((any.refusals, any.warnings), (Vec::new(), strict.refusals));
+}
+
+#[rstest]
+#[case(json!({ "sharedServices": ["kubernetes.default"] }), "NAMESPACE/NAME")]
+#[case(json!({ "sharedServices": ["web/later", "kubernetes.default"] }), "NAMESPACE/NAME")]
+#[case(json!({ "exportTo": { "namespaces": ["a, b"] } }), "not the name of a namespace")]
+#[case(json!({ "exportTo": { "cidrs": ["10.0.0.0/33"] } }), "not a CIDR")]
+#[case(json!({ "dns": { "addresses": ["ten"] } }), "not an IP address")]
+fn a_malformed_service_link_is_refused(
+    #[case] link: Value,
+    #[case] words: &str,
+    #[values(Kind::Vpc, Kind::TENANT_CLASS)] kind: Kind,
+) {
+    let object = new(kind, json!({}), json!({ "serviceLink": link })).into();
+    let bench = cluster_with_pod();
+    let review = bench.core().review_in_any_order(None, Some(&object));
+    assert!(review.refusals.iter().any(|message| message.contains(words)), "{review:?}");
+    assert_eq!(bench.core().review_in_any_order(Some(&object), Some(&object)), Review::default());
+}
+
+#[test]
+fn a_vpc_may_share_a_service_that_comes_later_but_not_export_a_malformed_name() {
+    let bench = cluster_with_pod();
+    let review = |exported: &str| {
+        let spec =
+            json!({ "serviceLink": { "sharedServices": ["web/later"] }, "exportedServices": [exported] });
+        bench.core().review(None, Some(&new(Kind::Vpc, json!({}), spec)))
+    };
+    assert_eq!(review("web/shop").refusals, [""; 0]);
+    assert_eq!(review("shop").refusals, [r#"exportedServices: "shop" is not of the form NAMESPACE/NAME"#]);
+}
+
+/// The Subnet `early` waits for the Vpc `later`.
+#[rstest]
+#[case(Kind::Subnet, json!({}), json!({ "cidrBlock": "10.61.0.0/24", "vpc": "later" }), Kind::Vpc)]
+#[case(Kind::IpPool, json!({}), json!({ "subnet": "later", "ips": ["10.61.0.9"] }), Kind::Subnet)]
+#[case(Kind::IpPool, json!({}), json!({ "subnet": "early", "ips": ["10.60.0.9"] }), Kind::Vpc)]
+#[case(Kind::Vip, json!({}), json!({ "subnet": "later" }), Kind::Subnet)]
+#[case(Kind::OvnEip, json!({}), json!({ "externalSubnet": "later" }), Kind::Subnet)]
+#[case(Kind::IptablesEip, json!({}), json!({ "natGwDp": "later", "externalSubnet": "s" }), Kind::VpcNatGateway)]
+#[case(Kind::OvnFip, json!({}), json!({ "ovnEip": "later", "vpc": "ovn-cluster", "v4Ip": "10.50.0.2" }), Kind::OvnEip)]
+#[case(Kind::VpcNatGateway, json!({}), json!({ "vpc": "ovn-cluster", "subnet": "early", "lanIp": "10.60.0.9" }), Kind::Vpc)]
+#[case(Kind::SecurityGroup, json!({}), json!({ "ingressRules": [{
+    "ipVersion": "ipv4", "protocol": "all", "priority": 1, "policy": "allow", "remoteType": "securityGroup", "remoteSecurityGroup": "later",
+}] }), Kind::SecurityGroup)]
+#[case(Kind::Pod, json!({ "logical_switch": "later" }), json!({}), Kind::Subnet)]
+#[case(Kind::Pod, json!({ "logical_switch": "early" }), json!({}), Kind::Vpc)]
+#[case(Kind::Pod, json!({ "ip_pool": "later" }), json!({}), Kind::IpPool)]
+#[case(Kind::Pod, json!({ "vip": "later" }), json!({}), Kind::Vip)]
+fn a_finding_names_the_missing_object(
+    #[case] kind: Kind,
+    #[case] annotations: Value,
+    #[case] spec: Value,
+    #[case] missing: Kind,
+) {
+    let mut bench = cluster_with_pod();
+    add(&mut bench, &subnet("early"), json!({ "cidrBlock": "10.60.0.0/24", "vpc": "later" }));
+    let review = bench.core().review_in_any_order(None, Some(&new(kind, annotations, spec).into()));
+
+    let named: Vec<_> = review.warnings.iter().map(|message| review.missing.get(message)).collect();
+    assert_eq!(named, [Some(&Missing::object(missing, "later"))], "{review:?}");
+}
+
+#[test]
+fn a_missing_label_is_named_and_the_words_of_an_invalid_value_are_not() {
+    let bench = cluster_with_pod();
+    let metadata = json!({ "name": "main", "namespace": "web", "uid": "new" });
+    let text = json!({ "metadata": metadata, "spec": { "cidr": "10.200.0.0/24" } }).to_string();
+    let review = bench.core().review(None, Some(&decode(Kind::TENANT_NETWORK, &text)));
+    let missing = &review.missing[&review.refusals[0]];
+    assert_eq!(missing.object, cluster(Kind::Namespace, "web"));
+    assert_eq!(missing.label, Some((crds::keys::ISOLATION_LABEL, "restricted")));
+
+    let pod = new(Kind::Pod, json!({ "ip_address": "a Subnet s does not exist" }), json!({}));
+    let review = bench.core().review(None, Some(&pod));
+    assert_eq!((review.refusals.len(), review.missing.len()), (1, 0), "{review:?}");
 }

@@ -5,6 +5,7 @@ mod backups;
 mod consent;
 mod fairness;
 mod links;
+mod previews;
 mod probes;
 
 use rstest::rstest;
