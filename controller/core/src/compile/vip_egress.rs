@@ -10,25 +10,22 @@ use crds::net::Family;
 
 use super::rows::{self, RULE_OWNER};
 use crate::compile::view::View;
-use crate::model::compiled::{Facts, Table};
+use crate::model::compiled::{Facts, Table, VIP_SET};
 use crate::model::projected::{AllocationStatus, SharedUnit, SubnetView};
-
-/// The common name of the two address sets.
-const SETS: &str = "weir_distributed_vips";
 
 /// Lets a virtual IP that has a parent pod leave its subnet.
 pub(super) fn add(view: &dyn View, subnet: &SubnetView, ip: IpAddr, facts: &mut Facts) {
     let is_in_default_vpc = *subnet.spec.vpc == *view.config().cluster_router;
     if is_in_default_vpc && subnet.has_logical_gateway() && subnet.spec.gateway_type != "centralized" {
         rows::need(facts, SharedUnit::VipEgress);
-        facts.entries.push(rows::address(SETS, ip));
+        facts.entries.push(rows::address(VIP_SET, ip));
     }
 }
 
 /// The unit of [`SharedUnit::VipEgress`]: the address sets, and a policy for each node and family.
 pub(super) fn compile(view: &dyn View, facts: &mut Facts) {
     for family in [Family::V4, Family::V6] {
-        rows::root(Table::AddressSet, &rows::address_set(SETS, family).key).ids(&[RULE_OWNER]).add(facts);
+        rows::root(Table::AddressSet, &rows::address_set(VIP_SET, family).key).ids(&[RULE_OWNER]).add(facts);
     }
 
     let router = &view.config().cluster_router;
@@ -38,7 +35,7 @@ pub(super) fn compile(view: &dyn View, facts: &mut Facts) {
 
         for hop in join.ips() {
             let field = rows::ip_field(&hop);
-            let set = rows::address_set(SETS, Family::of(&hop)).key;
+            let set = rows::address_set(VIP_SET, Family::of(&hop)).key;
             // A node's name is a DNS name, so it needs no escaping.
             let matching = format!("{field}.src == ${set} && is_chassis_resident(\"{port}\")");
             rows::policy(facts, router, rows::GATEWAY, &matching, Some(hop), &[RULE_OWNER]);

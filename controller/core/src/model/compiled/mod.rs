@@ -45,7 +45,7 @@ impl RowKey {
             Table::LoadBalancer => Some("vips"),
             Table::ChassisTemplateVar => Some("variables"),
             Table::AddressSet
-                if [SELECTOR_SET, BLOCKED_SET, CLUSTER_IP_SET, LINK_SET]
+                if [SELECTOR_SET, BLOCKED_SET, CLUSTER_IP_SET, LINK_SET, VIP_SET]
                     .iter()
                     .any(|set| self.key.starts_with(set))
                     || (self.key.starts_with(SECURITY_GROUP) && self.key.contains(".associated.v")) =>
@@ -61,6 +61,8 @@ impl RowKey {
 pub(crate) const SELECTOR_SET: &str = "ovn.sel.";
 /// Name prefix of the address sets of service links.
 pub(crate) const LINK_SET: &str = "weir_link_";
+/// Name prefix of the address sets of virtual IPs that leave through their node.
+pub(crate) const VIP_SET: &str = "weir_distributed_vips";
 /// Name prefix of the address sets of block lists.
 pub(crate) const BLOCKED_SET: &str = "weir_blocked_";
 /// Name prefix of the port groups and address sets of SecurityGroups.
