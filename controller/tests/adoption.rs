@@ -1,6 +1,6 @@
 //! Takeover of a Kube-OVN cluster, with a real northbound database, ovn-northd, and two nodes running
 //! ovn-controller and ovs-vswitchd. Every node's flows must stay identical, except for the policies added for
-//! the default VPC's peering and source route, and the meters on packets to ovn-controller.
+//! the default VPC's peering, source route and Vips, and the meters on packets to ovn-controller.
 
 #[path = "../core/src/tests/golden/kube_ovn.rs"]
 mod kube_ovn;
@@ -102,11 +102,16 @@ async fn real_takeover_leaves_the_flows_of_every_node_unchanged() {
         let hashed = |flow: &&String| is_policy(flow) || flow.contains(&bucket) || flow.starts_with(&member);
         let pinned = |flow: &&String| flow.contains("priority=29000,") && flow.contains("/255.255.0.63 ");
         assert_eq!((before.iter().filter(hashed).count(), after.iter().filter(pinned).count()), (4, 64));
+        let of_vip = |flow: &&String| {
+            let sources = ["nw_src=10.16.0.40 ", "nw_src=10.16.0.41 "];
+            flow.contains("priority=29000,") && sources.iter().any(|source| flow.contains(source))
+        };
+        assert_eq!(after.iter().filter(of_vip).count(), 2, "each Vip leaves through this node alone");
         let before =
             &before.iter().filter(|flow| !hashed(flow)).map(|flow| unmetered(flow)).collect::<Vec<_>>();
         let after = &after
             .iter()
-            .filter(|flow| !added(flow) && !pinned(flow))
+            .filter(|flow| !added(flow) && !pinned(flow) && !of_vip(flow))
             .map(|flow| unmetered(flow))
             .collect::<Vec<_>>();
         let only = |a: &[String], b: &[String]| {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{cluster, kube_ovn, lead, pod, restart};
 use crate::compile::tests::fake::Families;
-use crate::model::compiled::{Kind, ObjectRef};
+use crate::model::compiled::{Kind, ObjectRef, VIP_SET};
 use crate::reconcile::commit::claims::legacy::{Class, Legacy};
 use crate::tests::sim::{Api, Bench};
 
@@ -352,7 +352,7 @@ fn kube_ovn_state_is_adopted_unchanged() {
         "NB_Global.options:northd-backoff-interval-ms",
     ];
     assert_eq!(found.iter().map(String::as_str).collect::<Vec<_>>(), listed);
-    // Policies for the default VPC's peering, a source route that would hide the join subnet, and each ECMP node.
+    // Policies for the default VPC's peering, a source route that would hide the join subnet, each ECMP node, and Vips.
     let new = after
         .tables()
         .flat_map(|table| table.rows().filter(|row| before.row(table.name(), &row.uuid).is_none()));
@@ -360,14 +360,20 @@ fn kube_ovn_state_is_adopted_unchanged() {
     assert!(variables.iter().all(|row| row.get("variables").unwrap().map_strings().next().is_none()));
     let new: BTreeSet<_> = new
         .into_iter()
-        .filter(|row| !per_node(row))
+        .filter(|row| !per_node(row) && !row.str("name").is_some_and(|name| name.starts_with(VIP_SET)))
         .map(|row| row.str("match").and_then(|text| text.split(" && ").next()))
         .collect();
     assert_eq!(
         new,
-        ["ip4.dst == 169.254.0.0/30", "ip4.dst == 172.30.0.0/16", "ip4.src == {10.16.0.10/32}", ecmp]
-            .map(Some)
-            .into(),
+        [
+            "ip4.dst == 169.254.0.0/30",
+            "ip4.dst == 172.30.0.0/16",
+            "ip4.src == {10.16.0.10/32}",
+            ecmp,
+            "ip4.src == $weir_distributed_vips.ip4"
+        ]
+        .map(Some)
+        .into(),
         "made without need"
     );
     // Pods, nodes, namespaces and IP objects are not written.
