@@ -114,7 +114,8 @@ pub(super) fn replacement(world: &World, pod: &Pod, owner: &Owner, request: &Req
     }
 
     let RequestState::Refuse(error) = attempt(world, owner, request) else { return None };
-    if is_copy_of_neighbor(world, meta, request) {
+    let is_soon_free = matches!(&error, Error::Conflict { holder, .. } if is_leftover(world, holder));
+    if is_soon_free || is_copy_of_neighbor(world, meta, request) {
         return None;
     }
     // Weir gave out no gateway and nothing outside the subnet, but a TenantNetwork may be back with another CIDR.
@@ -156,6 +157,13 @@ fn attempt(world: &World, owner: &Owner, request: &Request) -> RequestState {
         Ok(()) => RequestState::Demand(demand),
         Err(error) => RequestState::Refuse(error),
     }
+}
+
+/// Whether a port has lost its owner, and nothing keeps its address.
+fn is_leftover(world: &World, port: &Arc<str>) -> bool {
+    !world.allocations.wanted.contains_key(port)
+        && world.kept(port).is_none()
+        && world.ips.get(port).is_none_or(|ip| super::records::is_generated(ip))
 }
 
 /// Whether another pod of the namespace has the MAC address. A restored pod would have that one's name and port.

@@ -134,7 +134,7 @@ impl World {
 }
 
 /// Made for a pod's default interface or a node, and not kept by a user.
-fn is_generated(ip: &Ip) -> bool {
+pub(super) fn is_generated(ip: &Ip) -> bool {
     !retain::reserved(ip) && !belongs_elsewhere(ip)
 }
 
