@@ -36,11 +36,12 @@ nextest list --message-format oneline | awk -v seed="$seed" -v wanted="$*" '
 
 echo "e2e: $(wc -l <"$work/tests") tests in the order of SEED=$seed"
 # nextest cannot shuffle, but it starts tests by priority. The queue takes longest, so it starts first and gets room.
+# A waiting test must fit beside the running one, or nextest starts nothing after it.
 awk '
-  BEGIN { print "[test-groups]\n\"@tool:order:queue\" = { max-threads = 3 }" }
+  BEGIN { print "[test-groups]\n\"@tool:order:queue\" = { max-threads = 2 }" }
   {
     printf "[[profile.default.overrides]]\nfilter = \"test(=%s)\"\n", $2
-    if ($1 == "queued") printf "test-group = \"@tool:order:queue\"\nthreads-required = 3\n"
+    if ($1 == "queued") printf "test-group = \"@tool:order:queue\"\nthreads-required = 2\n"
     printf "priority = %d\n", $1 == "queued" ? 100 - queued++ : 80 - NR % 180
   }' "$work/tests" >"$work/order.toml"
 
