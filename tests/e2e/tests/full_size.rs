@@ -67,8 +67,11 @@ fn connect_vpc(cluster: &Cluster, made: &mut Made<'_>, cidr: &str) -> Result<()>
         .iter()
         .map(|hop| json!({ "cidr": if hop.is_ipv4() { "0.0.0.0/0" } else { "::/0" }, "nextHopIP": hop }))
         .collect();
-    made.vpc(NAME, json!({ "extraExternalSubnets": ["full-size-wan"], "staticRoutes": default_routes }))?;
-    made.subnet(NAME, json!({ "vpc": NAME, "cidrBlock": cidr }))?;
+    made.vpc(
+        "full-size-vpc",
+        json!({ "extraExternalSubnets": ["full-size-wan"], "staticRoutes": default_routes }),
+    )?;
+    made.subnet(NAME, json!({ "vpc": "full-size-vpc", "cidrBlock": cidr }))?;
 
     for (name, host) in [("full-size-fip", 140), ("full-size-dnat", 141), ("full-size-snat", 142)] {
         let spec = with_host(cluster, json!({ "externalSubnet": "full-size-wan" }), ["v4Ip", "v6Ip"], host);
@@ -107,11 +110,13 @@ fn check_paths(cluster: &Cluster) -> Result<()> {
     let node = lab.node("n1")?;
     let families = lab.plan.family.select(true, false);
     let of_node = families.into_iter().map(|v4| probe::node_address(lab, &node, v4)).collect();
+    // The manual names IPv6 through an OvnSnatRule as a limit.
+    let behind_snat = addresses(cluster, HOST_OUTSIDE).into_iter().filter(IpAddr::is_ipv4).collect();
     let path = |name, client, server, addresses, port| Path { name, client, server, addresses, port };
     let paths = [
         path("OvnFip", &outside, &floating, addresses(cluster, 140), ECHO),
         path("OvnDnatRule", &outside, &shared, addresses(cluster, 141), 7),
-        path("OvnSnatRule", &shared, &outside, addresses(cluster, HOST_OUTSIDE), ECHO),
+        path("OvnSnatRule", &shared, &outside, behind_snat, ECHO),
         path("NodePort", &outside, &plain, of_node, NODE_PORT),
         path("natOutgoing", &plain, &outside, lab::outside::addresses(lab), ECHO),
     ];
