@@ -4,8 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use rtnetlink::packet_route::route::{
-    RouteAddress, RouteAttribute, RouteFlags, RouteMessage, RouteNextHopFlags, RouteProtocol, RouteScope,
-    RouteType,
+    RouteAddress, RouteAttribute, RouteFlags, RouteMessage, RouteMetric, RouteNextHopFlags, RouteProtocol,
+    RouteScope, RouteType,
 };
 use rtnetlink::{RouteMessageBuilder, RouteNextHopBuilder};
 
@@ -263,7 +263,17 @@ impl Netlink {
     /// # Errors
     /// If the kernel refuses (no such link, gateway not reachable).
     pub async fn replace_route(&self, route: &Route) -> Result<()> {
-        let message = route.message()?;
+        self.replace_route_with_mtu(route, None).await
+    }
+
+    /// The same for a route whose MTU may be lower than that of its link.
+    ///
+    /// # Errors
+    /// If the kernel refuses.
+    pub async fn replace_route_with_mtu(&self, route: &Route, mtu: Option<u32>) -> Result<()> {
+        let mut message = route.message()?;
+        message.attributes.extend(mtu.map(|mtu| RouteAttribute::Metrics(vec![RouteMetric::Mtu(mtu)])));
+
         self.handle
             .route()
             .add(message)

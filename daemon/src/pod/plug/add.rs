@@ -326,7 +326,8 @@ impl Plugger {
         made: &mut Made,
         phase: &mut Phases<'_>,
     ) -> Result<(Container, Link), PlugError> {
-        let container = Container::enter(namespace, target.device_inside(), target.userspace).await?;
+        let mut container = Container::enter(namespace, target.device_inside(), target.userspace).await?;
+        container.routed_mtu = target.routed_mtu;
         phase.done("enter");
         let route = async |link: &Link| match target.late {
             true => Ok(()),

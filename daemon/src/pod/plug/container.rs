@@ -48,6 +48,8 @@ pub struct Container {
     packets: io::Result<PacketSocket>,
     /// Present if TX checksum offload must be disabled.
     ethtool: Option<EthtoolSocket>,
+    /// The MTU of routes through a gateway, if it is not the interface's.
+    pub(super) routed_mtu: Option<u32>,
 }
 
 /// Gratuitous ARP and neighbour advertisement frames, ready to send.
@@ -98,7 +100,8 @@ impl Container {
                 let ethtool = tx_checksum_off.then(EthtoolSocket::open).transpose();
                 let ethtool = ethtool.map_err(|error| failed(format!("open an ethtool socket: {error}")))?;
                 let reach = Reachability::open_on(&runtime).map_err(failed)?;
-                Ok(Self { netlink: reach.netlink().clone(), reach, packets: PacketSocket::open(), ethtool })
+                let netlink = reach.netlink().clone();
+                Ok(Self { netlink, reach, packets: PacketSocket::open(), ethtool, routed_mtu: None })
             })
             .await
             .map_err(failed)?;
@@ -189,12 +192,13 @@ impl Container {
             let mut route = Route { link: Some(link.index), ..Route::default_via(*gateway) };
             // A gateway outside of the prefix is reachable on the link all the same.
             route.onlink = !wanted.addresses.iter().any(|net| net.contains(gateway));
-            self.netlink.replace_route(&route).await?;
+            self.netlink.replace_route_with_mtu(&route, self.routed_mtu).await?;
         }
         for (destination, gateway) in &wanted.routes {
             let Some(route) = extra_route(*destination, *gateway, link.index) else { continue };
+            let mtu = gateway.and(self.routed_mtu);
             // As in Kube-OVN, a rejected extra route does not fail the pod.
-            if let Err(error) = self.netlink.replace_route(&route).await {
+            if let Err(error) = self.netlink.replace_route_with_mtu(&route, mtu).await {
                 tracing::warn!(error = %error, "failed to add an extra route to a pod");
             }
         }

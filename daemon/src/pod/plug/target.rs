@@ -54,6 +54,8 @@ pub(super) struct Target<'a> {
     pub encap_ip: Option<IpAddr>,
     /// The pod's side.
     pub interface: Interface,
+    /// The MTU of the routes through the VPC's router, if it is lower than the interface's.
+    pub routed_mtu: Option<u32>,
     /// The gateways to check.
     pub gateways: Vec<IpAddr>,
     /// How strictly to check them.
@@ -88,6 +90,10 @@ impl<'a> Target<'a> {
         detect_conflicts: bool,
     ) -> Result<Self, PlugError> {
         let mtu = mtu(wanted, subnet, network, node)?;
+        let is_routed = physical_network(wanted, subnet).is_some() && uses_router(subnet);
+        let routed_mtu = (is_routed && network.mtu < mtu).then_some(network.mtu);
+        check_mtu(routed_mtu.unwrap_or(mtu), wanted, subnet)?;
+
         let u2o = u2o_addresses(subnet)?;
         let underlay = subnet.is_underlay();
         let late = underlay && !wanted.migrating && !wanted.addresses.is_empty();
@@ -119,6 +125,7 @@ impl<'a> Target<'a> {
                 () if subnet.disable_gateway_check => GatewayCheck::BestEffort,
                 () => GatewayCheck::Required,
             },
+            routed_mtu,
             gateways,
             late,
             detect: detect_conflicts && late,
@@ -225,8 +232,12 @@ fn default_gateways(wanted: &DesiredInterface, u2o: &[IpAddr]) -> Vec<IpAddr> {
 
 /// The provider network that determines the pod's MTU, if any.
 pub(super) fn physical_network<'a>(wanted: &'a DesiredInterface, subnet: &SubnetView) -> Option<&'a str> {
-    let routed = subnet.logical_gateway || subnet.u2o_interconnection;
-    wanted.provider_network.as_deref().filter(|_| subnet.mtu == 0 && !routed)
+    wanted.provider_network.as_deref().filter(|_| subnet.mtu == 0)
+}
+
+/// Whether the pods of an underlay subnet have the VPC's router as their next hop, and so may send into tunnels.
+fn uses_router(subnet: &SubnetView) -> bool {
+    subnet.logical_gateway || subnet.u2o_interconnection
 }
 
 /// The error for a missing Node object.
@@ -239,7 +250,8 @@ pub(super) fn node_unknown() -> PlugError {
 
 /// The Subnet's MTU, else the provider network's for underlay pods, else the tunnel MTU.
 ///
-/// A provider network's MTU comes from a node label. Without the label the result is 0, the kernel's default.
+/// A provider network's MTU comes from a node label. Without the label the result is the tunnel MTU behind the VPC's
+/// router, and otherwise 0, the kernel's default.
 fn mtu(
     wanted: &DesiredInterface,
     subnet: &SubnetView,
@@ -252,6 +264,7 @@ fn mtu(
         None if subnet.mtu > 0 => subnet.mtu,
         None => network.mtu,
         Some(label) => match node.ok_or_else(node_unknown)?.labels.get(&label) {
+            None if uses_router(subnet) => network.mtu,
             None => 0,
             Some(text) => text.parse().ok().filter(|mtu| *mtu > 0).ok_or_else(|| {
                 PlugError::new(
@@ -262,13 +275,17 @@ fn mtu(
             })?,
         },
     };
+    Ok(mtu)
+}
+
+fn check_mtu(mtu: u32, wanted: &DesiredInterface, subnet: &SubnetView) -> Result<(), PlugError> {
     if (1..IPV6_MIN_MTU).contains(&mtu) && wanted.addresses.iter().any(|net| net.addr().is_ipv6()) {
         let message = format!("subnet {} has MTU {mtu}, and IPv6 needs {IPV6_MIN_MTU}", subnet.name);
         return Err(PlugError::new(Stage::Mtu, message)
             .code(7)
             .remedy("raise spec.mtu of the subnet, or the MTU of the underlying network"));
     }
-    Ok(mtu)
+    Ok(())
 }
 
 /// Pods of a subnet on a node network tunnel from that network's address.

@@ -120,13 +120,25 @@ fn each_address_has_its_gateway(#[case] addresses: &[&str], #[case] gateways: &[
     decide(&wanted, &SubnetView::default(), None).unwrap().has_its_gateways().unwrap();
 }
 
-#[test]
-fn a_subnet_that_is_routed_has_the_tunnels_mtu() {
+#[rstest]
+#[case(0, "physnet", "9000", 9000, Some(1400))]
+#[case(0, "physnet", "1300", 1300, None)]
+#[case(0, "other", "9000", 1400, None)]
+#[case(1500, "physnet", "9000", 1500, None)]
+fn a_subnet_that_is_routed_has_the_tunnels_mtu_on_its_routes(
+    #[case] subnet_mtu: u32,
+    #[case] provider: &str,
+    #[case] label: &str,
+    #[case] of_interface: u32,
+    #[case] of_routes: Option<u32>,
+) {
     let mut wanted = wanted(&["10.16.0.5/16"]);
-    wanted.provider_network = Some("physnet".into());
-    let node = node("9000");
-    let logical = SubnetView { logical_gateway: true, ..underlay() };
-    assert_eq!(decide(&wanted, &logical, Some(&node)).unwrap().interface.mtu, Some(1400));
+    wanted.provider_network = Some(provider.into());
+    let logical = SubnetView { logical_gateway: true, mtu: subnet_mtu, ..underlay() };
+
+    let target = decide(&wanted, &logical, Some(&node(label))).unwrap();
+    assert_eq!((target.interface.mtu, target.routed_mtu), (Some(of_interface), of_routes));
+    assert_eq!(decide(&wanted, &underlay(), Some(&node(label))).unwrap().routed_mtu, None);
 }
 
 #[rstest]
