@@ -1,15 +1,15 @@
 //! A load balancer that belongs to one rule.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use ovsdb::Value;
 
-use crate::compile::balancer;
 use crate::compile::lookup::routers;
 use crate::compile::rows::{self, RULE_OWNER};
 use crate::compile::view::View;
+use crate::compile::{balancer, nat};
 use crate::model::compiled::{Column, EntryFact, Facts, Gone, MemberFact, RowKey, Table};
 use crate::model::projected::SharedUnit;
 use crate::model::watched::Protocol;
@@ -77,8 +77,27 @@ impl RuleBalancer<'_> {
         for holder in switches(view, self.vpc).into_iter().chain(router) {
             facts.members.push(MemberFact { row: holder, column: "load_balancer", element: row.clone() });
         }
+        if self.on_router && self.protocol == Protocol::Udp {
+            self.translate_fragments(view, facts);
+        }
         // Lets a backend reach itself through the VIP.
         rows::need(facts, SharedUnit::ClusterIps(self.vpc.clone()));
+    }
+
+    /// The router recognizes a backend's replies by their port, which later fragments lack, so a fragmented reply would
+    /// leave with the pod's address. A DNAT rule makes it look up all packets of the pod. This one never matches.
+    fn translate_fragments(&self, view: &dyn View, facts: &mut Facts) {
+        if !view.has_column("NAT", "match") {
+            return;
+        }
+
+        let pairs =
+            self.vips.iter().flat_map(|(vip, backends)| backends.iter().map(|it| (vip.ip(), it.ip())));
+        for (vip, backend) in pairs.collect::<BTreeSet<_>>() {
+            nat::nat_row(self.vpc, "dnat", vip, &backend.to_string())
+                .whole("match", Value::string("0"))
+                .add(facts);
+        }
     }
 }
 

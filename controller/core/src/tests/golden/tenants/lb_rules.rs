@@ -113,6 +113,24 @@ fn a_router_rule_and_a_dnat_rule_do_not_share_a_port() {
 }
 
 #[test]
+fn the_router_tracks_all_packets_of_a_udp_backend() {
+    let mut bench = tenant();
+    create(&mut bench, Kind::OvnEip, "e", json!({ "externalSubnet": "wan", "v4Ip": "172.18.0.20" }));
+    let nat = |bench: &Bench| columns(bench, "NAT", &["type", "external_ip", "logical_ip", "match"]);
+
+    let spec = json!({ "ovnEip": "e", "vpc": "blue", "v4Ip": "10.50.0.5", "externalPort": "53", "internalPort": "53" });
+    let rule = create(&mut bench, Kind::OvnDnatRule, "d", spec);
+    assert_eq!(nat(&bench), [""; 0]);
+
+    change(&mut bench, &rule, json!({ "protocol": "udp" }));
+    assert_eq!(nat(&bench), ["dnat 172.18.0.20 10.50.0.5 0"]);
+    assert_quiet(&mut bench);
+
+    delete(&mut bench, &rule);
+    assert_eq!(nat(&bench), [""; 0]);
+}
+
+#[test]
 fn a_vpc_has_one_dns() {
     let mut bench = tenant();
     let first = create(&mut bench, Kind::VpcDns, "z", json!({ "vpc": "blue", "subnet": "inside" }));
