@@ -10,6 +10,7 @@ use crds::service_link::{ExportedPort, SUBNET, VIP_PREFIX};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::target_ports::TargetPorts;
 use crate::compile::generated::Generated;
 use crate::compile::report::{Outcome, pending, problem};
 use crate::compile::view::View;
@@ -57,6 +58,8 @@ pub(super) struct History {
     pub(super) dns: Vec<IpAddr>,
     /// By exported Service, the pods that may have open connections.
     pub(super) endpoints: BTreeMap<String, BTreeSet<IpAddr>>,
+    /// The ports of those connections.
+    pub(super) ports: TargetPorts,
 }
 
 pub(super) fn history(view: &dyn View, vpc: &Vpc) -> History {

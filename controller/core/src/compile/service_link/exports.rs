@@ -11,6 +11,7 @@ use crds::spec::ExportClients;
 use super::backends::{self, Backend, Place};
 use super::balancers::{self, LinkBalancer};
 use super::listing::{self, ListedPod};
+use super::target_ports::{Ports, TargetPorts};
 use super::{Link, ports, settings};
 use crate::compile::generated::Generated;
 use crate::compile::lookup::pods;
@@ -31,6 +32,7 @@ pub(super) struct Exports {
     pub(super) ports: Vec<ExportedPort>,
     /// The addresses of each Service's present and former pods.
     pub(super) backends: BTreeMap<String, BTreeSet<IpAddr>>,
+    pub(super) target_ports: TargetPorts,
     /// Each with the namespace of its Service.
     pub(super) problems: Vec<(String, Problem)>,
 }
@@ -128,6 +130,10 @@ impl<'a> Export<'a> {
             .flat_map(|backend| backend.ports.iter().map(|port| self.key(Some(backend), port)))
     }
 
+    fn target_ports(&self) -> Ports {
+        self.pod_keys().map(|(_, _, protocol, port)| (protocol, port)).collect()
+    }
+
     /// Makes the ClusterIPs work in the default VPC.
     fn serve_cluster_ips(
         &self,
@@ -205,6 +211,8 @@ pub(super) fn serve<'a>(
     numbers.extend(ports::assign(admitted.iter().flat_map(Export::pod_keys), ports::OF_PODS));
 
     exports.backends = connected(link, &admitted);
+    let target_ports = admitted.iter().map(|export| (export.name.to_owned(), export.target_ports()));
+    exports.target_ports = link.history.ports.next(target_ports.collect());
     for export in &admitted {
         exports.ports.extend(export.serve_cluster_ips(link, &numbers, facts));
         let pods = export.serve_pods(link, &numbers, facts);

@@ -9,12 +9,15 @@ use crds::service_link::SUBNET;
 use ipnet::IpNet;
 use ovsdb::Value;
 
+use super::target_ports::TargetPorts;
 use super::{Link, OWNER, clients, topology};
 use crate::compile::{acl, rows};
 use crate::model::compiled::{Facts, LINK_SET, RowKey, Table};
 use crate::model::strings::digest;
+use crate::model::watched::Protocol;
 
 /// The priority and action of the router policies. They rank above those of subnets and gateways.
+const REVOKE: (i64, &str) = (31_003, "drop");
 pub(super) const ALLOW: (i64, &str) = (31_002, "allow");
 pub(super) const DROP: (i64, &str) = (31_001, "drop");
 
@@ -70,9 +73,26 @@ fn outbound(link: &Link<'_>, vips: &[IpNet], facts: &mut Facts) {
     acl::row(&switch, "from-lport", (0, 1000), &format!("{from_vpc} && ip"), "drop").add(facts);
 }
 
+/// Ends the connections of removed exports to pods that another export still admits.
+pub(super) fn revoke(link: &Link<'_>, ports: &TargetPorts, facts: &mut Facts) {
+    let router = link.router();
+    for protocol in Protocol::ALL {
+        let of_protocol = ports.closed().filter(|(other, _)| *other == protocol);
+        let ranges: Vec<_> = of_protocol.map(|(_, port)| port..=port).collect();
+        if !ranges.is_empty() {
+            let ports = acl::ports(protocol.name(), &ranges);
+            policy(&router, REVOKE, &format!("{} && !ct.rpl && {ports}", from_default_vpc(&router)), facts);
+        }
+    }
+}
+
+fn from_default_vpc(router: &RowKey) -> String {
+    format!("inport == {:?}", names::router_port(&router.key, SUBNET))
+}
+
 fn inbound(link: &Link<'_>, backends: &BTreeSet<IpAddr>, facts: &mut Facts) {
     let router = link.router();
-    let from_default = format!("inport == {:?}", names::router_port(&router.key, SUBNET));
+    let from_default = from_default_vpc(&router);
     policy(&router, DROP, &from_default, facts);
     policy(&router, ALLOW, &format!("{from_default} && ct.rpl"), facts);
     // A change of an address set costs northd little, unlike one of a policy.

@@ -21,6 +21,7 @@ mod ports;
 pub(super) mod settings;
 pub(super) mod shared;
 pub(super) mod subnet;
+mod target_ports;
 mod topology;
 
 use std::collections::BTreeSet;
@@ -240,9 +241,11 @@ fn serve(
     served.ports = exports.ports;
     let backends = exports.backends.values().flatten().copied().collect();
     served.history.endpoints = exports.backends;
+    served.history.ports = exports.target_ports;
 
     topology::add(link, &host, &vips, facts);
     filters::add(link, &vips, &backends, facts);
+    filters::revoke(link, &served.history.ports, facts);
     address::keep(link.vpc, &host.node, &served, generated, facts)?;
     dns
 }

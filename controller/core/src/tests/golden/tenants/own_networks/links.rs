@@ -161,6 +161,33 @@ fn a_former_endpoint_keeps_its_connections_while_its_pod_and_the_export_exist() 
 }
 
 #[test]
+fn the_port_of_a_removed_export_is_closed_while_another_export_has_the_pod() {
+    let (mut bench, main) = linked();
+    let pod = start(&mut bench, "a", "both");
+    let endpoints = [endpoint(&bench, &pod)];
+    set_endpoints(&mut bench, &endpoints, 1);
+
+    service(&mut bench, "a", "admin", "10.96.0.3", 1);
+    let metadata = json!({ "labels": { "kubernetes.io/service-name": "admin" } });
+    let ports = json!([{ "name": "p1", "port": 9000 }]);
+    let slice =
+        json!({ "metadata": metadata, "addressType": "IPv4", "ports": ports, "endpoints": endpoints });
+    bench.api.create(&ObjectRef::namespaced(Kind::EndpointSlice, "a", "admin"), slice).unwrap();
+
+    let steps: [(&[&str], bool); 3] =
+        [(&["shop", "admin"], false), (&["shop"], true), (&["shop", "admin"], false)];
+    for (exported, is_closed) in steps {
+        change(&mut bench, &main, json!({ "exportedServices": exported }));
+        bench.pass(60_000);
+
+        let policies = columns(&bench, "Logical_Router_Policy", &["action", "match"]);
+        let closing = policies.iter().find(|row| row.starts_with("drop") && row.contains("9000"));
+        assert_eq!(closing.is_some(), is_closed, "{exported:?}: {policies:#?}");
+        assert_quiet(&mut bench);
+    }
+}
+
+#[test]
 fn an_export_skips_only_the_endpoints_that_it_cannot_serve() {
     let (mut bench, main) = linked();
     change(&mut bench, &class(), json!({ "quota": { "addresses": 20 } }));
