@@ -12,7 +12,7 @@ use super::cluster::resource;
 use super::reflect::Reflector;
 use super::views::{named, text};
 
-/// A Vip that nodes answer ARP for. Any other is empty.
+/// A Vip that nodes answer ARP for. Any other has only `announced`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Layer2Address {
     pub(crate) subnet: String,
@@ -23,6 +23,15 @@ pub(crate) struct Layer2Address {
     pub(crate) nodes: Vec<String>,
     /// The nodes that check whether another host has the addresses. There are none once the Service has them.
     pub(crate) probers: Vec<String>,
+    pub(crate) announced: Announced,
+}
+
+/// Addresses that nodes announce, by ARP or BGP.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Announced {
+    pub(crate) ips: Vec<IpAddr>,
+    /// The node that answers ARP comes first.
+    pub(crate) nodes: Vec<String>,
 }
 
 impl Layer2Address {
@@ -30,18 +39,27 @@ impl Layer2Address {
         named(value)?;
         let metadata = &value["metadata"];
         let annotation = |key: &str| metadata["annotations"][key].as_str().unwrap_or_default().trim();
-        if !annotation(keys::LOAD_BALANCER).contains("layer2") || metadata["deletionTimestamp"].is_string() {
+        if metadata["deletionTimestamp"].is_string() {
             return Ok(Self::default());
         }
+
+        let names =
+            |key: &str| -> Vec<String> { annotation(key).split_terminator(',').map(Into::into).collect() };
+        let ips: Vec<IpAddr> =
+            ["/status/v4ip", "/status/v6ip"].iter().filter_map(|at| text(value, at).parse().ok()).collect();
+        let nodes = [names(keys::LAYER2_NODES), names(keys::BGP_NODES)].concat();
+        let announced = Announced { ips: ips.clone(), nodes };
+        if !annotation(keys::LOAD_BALANCER).contains("layer2") {
+            return Ok(Self { announced, ..Self::default() });
+        }
+
         Ok(Self {
             subnet: text(value, "/spec/subnet"),
             interface: annotation(keys::LOAD_BALANCER_INTERFACE).into(),
-            ips: ["/status/v4ip", "/status/v6ip"]
-                .iter()
-                .filter_map(|at| text(value, at).parse().ok())
-                .collect(),
-            probers: annotation(keys::LAYER2_PROBERS).split_terminator(',').map(Into::into).collect(),
-            nodes: annotation(keys::LAYER2_NODES).split_terminator(',').map(Into::into).collect(),
+            ips,
+            probers: names(keys::LAYER2_PROBERS),
+            nodes: names(keys::LAYER2_NODES),
+            announced,
         })
     }
 }

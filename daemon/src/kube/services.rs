@@ -27,6 +27,15 @@ pub(crate) enum Protocol {
 }
 
 impl Protocol {
+    /// The name in nftables.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Tcp => "tcp",
+            Self::Udp => "udp",
+            Self::Sctp => "sctp",
+        }
+    }
+
     /// The number in the IP header.
     pub(crate) fn ip_number(self) -> u8 {
         match self {

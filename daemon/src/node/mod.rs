@@ -14,6 +14,7 @@ pub mod hostloop;
 pub mod init;
 pub(crate) mod ipsec;
 pub(crate) mod layer2;
+pub(crate) mod load_balancers;
 pub mod mtu;
 mod pause;
 pub mod reconcile;

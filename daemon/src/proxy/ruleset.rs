@@ -23,14 +23,6 @@ pub(super) fn family(ip: IpAddr) -> &'static str {
     if ip.is_ipv4() { "ip" } else { "ip6" }
 }
 
-fn name(protocol: Protocol) -> &'static str {
-    match protocol {
-        Protocol::Tcp => "tcp",
-        Protocol::Udp => "udp",
-        Protocol::Sctp => "sctp",
-    }
-}
-
 /// Deletes a family's table, whether or not it exists.
 pub(super) fn delete_table(ip: &str) -> String {
     format!("add table {ip} {TABLE}\ndelete table {ip} {TABLE}\n")
@@ -42,7 +34,7 @@ pub(super) fn empty_table(ip: &str, node: &[IpAddr]) -> String {
         node.iter().filter(|own| family(**own) == ip).map(IpAddr::to_string).collect();
     let mut script = include_str!("table.nft").to_owned();
     for protocol in [Protocol::Tcp, Protocol::Udp, Protocol::Sctp] {
-        script += &include_str!("protocol.nft").replace("$protocol", name(protocol));
+        script += &include_str!("protocol.nft").replace("$protocol", protocol.name());
     }
     script
         .replace("$key", "$ip daddr . meta l4proto . th dport")
@@ -143,7 +135,7 @@ impl Ruleset {
 
     /// A frontend's own objects. Shared chains that are missing go straight into the script.
     fn objects(&mut self, address: &Address, frontend: &Frontend, script: &mut Script) -> BTreeSet<Object> {
-        let (ip, protocol) = (family(address.ip), name(address.protocol));
+        let (ip, protocol) = (family(address.ip), address.protocol.name());
         let key = format!("{} . {protocol} . {}", address.ip, address.port);
         let member = |set: &str, key: String| Object::Element { set: set.into(), key, value: None };
         let mut objects = BTreeSet::new();

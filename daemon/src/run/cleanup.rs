@@ -73,6 +73,12 @@ pub async fn run(flags: &Flags, host: HostNet) -> anyhow::Result<Vec<String>> {
         Ok(removed) => done.extend(removed.then(|| "removed the rules for exported Services".to_owned())),
         Err(error) => left.push(format!("the rules for exported Services: {error}")),
     }
+    match crate::node::load_balancers::remove().await {
+        Ok(removed) => {
+            done.extend(removed.then(|| "removed the rules for LoadBalancer addresses".to_owned()))
+        }
+        Err(error) => left.push(format!("the rules for LoadBalancer addresses: {error}")),
+    }
     let of_flow_tunnels = flow_tunnels::remove().await;
     match tunnel_guard::remove().await.and_then(|removed| Ok(removed | of_flow_tunnels?)) {
         Ok(removed) => {

@@ -282,9 +282,15 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
     tasks.keep("tunnel port loop", crate::node::flow_tunnels::run(parts.clone()));
     let underlay_lb = UnderlayLb::new(parts.clone(), ovs_sockets.clone());
     tasks.keep("underlay Service flow loop", underlay_lb.run(changes.subscribe(), cancel.clone()));
+    let vips = Arc::new(Reflector::new("vips").optional());
+    tasks.keep(
+        "LoadBalancer rule loop",
+        crate::node::load_balancers::run(parts.clone(), vips.clone(), service_watches.clone()),
+    );
     let layer2 = Layer2 {
         context: parts.clone(),
         client: kube.clone(),
+        vips,
         health: layer2_health,
         flags: flags.clone(),
         daemons: readiness.daemons.clone(),

@@ -45,8 +45,9 @@ save-node)
 restore-node)
     # Kube-OVN does not overwrite an existing CNI configuration.
     [ ! -e "$saved_configuration" ] || mv "$saved_configuration" "$configuration"
-    nft delete table inet weir-ipsec 2> /dev/null || true
-    nft delete table inet weir-tunnels 2> /dev/null || true
+    for table in ipsec tunnels load-balancers; do
+        nft delete table inet "weir-$table" 2> /dev/null || true
+    done
     # Kube-OVN does not know Weir's filter chains, which close the database ports to pods.
     for iptables in iptables-legacy iptables-nft ip6tables-legacy ip6tables-nft; do
         for chain in INPUT FORWARD OUTPUT SUBNET-EGRESS SUBNET-INGRESS; do

@@ -39,6 +39,8 @@ const RETRY: Duration = Duration::from_secs(2);
 pub(crate) struct Layer2 {
     pub(crate) context: NodeContext,
     pub(crate) client: kube::Client,
+    /// This loop follows them, for others too.
+    pub(crate) vips: Arc<Reflector<Layer2Address>>,
     pub(crate) health: Health,
     pub(crate) flags: Arc<Flags>,
     pub(crate) daemons: watch::Receiver<Daemons>,
@@ -77,7 +79,7 @@ fn questions<'a>(all: impl Iterator<Item = &'a Arc<Layer2Address>>, node: &str, 
 
 impl Layer2 {
     pub(crate) async fn run(self, changes: broadcast::Receiver<Change>, cancel: CancellationToken) {
-        let vips = Reflector::new("vips").optional();
+        let vips = self.vips.clone();
         let verdict = watch::Sender::<Verdict>::default();
         let subnets = watch::Sender::new(None);
         let asked = watch::Sender::default();

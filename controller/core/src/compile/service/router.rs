@@ -57,7 +57,8 @@ impl Service<'_> {
             nat::route(view, (vpc, address), &all, Some(target), &mut self.facts);
         }
         let ports = self.served(vpc, self.reach(backends));
-        for protocol in BTreeSet::from_iter(ports.iter().map(|served| served.port.protocol)) {
+        let protocols: BTreeSet<Protocol> = ports.iter().map(|served| served.port.protocol).collect();
+        for protocol in protocols.iter().copied() {
             let mut vips = Vec::new();
             for ip in address.ips() {
                 let backends = of_family(backends, ip);
@@ -74,6 +75,9 @@ impl Service<'_> {
             let mut name =
                 format!("service_{}_{}_{}", self.object.namespace, self.object.name, protocol.name());
             name.extend(self.only_family.map(|family| format!("_{family}").to_lowercase()));
+            if protocols.first() == Some(&protocol) {
+                self.refuse_other_ports(&name, address);
+            }
             RuleBalancer {
                 name,
                 vpc,
@@ -85,6 +89,13 @@ impl Service<'_> {
                 probes: &Probes::new(),
             }
             .add(view, &mut self.facts);
+        }
+    }
+
+    /// A VIP without a port and without backends rejects whatever no other VIP takes, in any protocol.
+    fn refuse_other_ports(&mut self, balancer: &str, address: &Allocation) {
+        for ip in address.ips() {
+            self.set(RowKey::new(Table::LoadBalancer, balancer), &ip.to_string(), "");
         }
     }
 

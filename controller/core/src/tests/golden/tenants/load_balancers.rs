@@ -172,7 +172,7 @@ fn a_custom_vpc_serves_the_address_on_its_router() {
     );
     assert!(
         columns(&bench, "Load_Balancer", &["name", "vips"])
-            .contains(&"service_web_a_tcp 172.18.0.200:80=".into())
+            .contains(&"service_web_a_tcp 172.18.0.200=,172.18.0.200:80=".into())
     );
     let acls = columns(&bench, "ACL", &["action", "match"]);
     assert!(
