@@ -7,6 +7,8 @@ pub(super) const NAT: &str = "0x90001/0x90001";
 pub(super) const FORWARD: &str = "0x90002/0x90002";
 pub(super) const MASQUERADE: &str = "0x4000/0x4000";
 pub(super) const LOCAL_ONLY: &str = "0x80000/0x80000";
+/// OVN sets it on a pod's UDP replies; see the controller's `compile/subnet/replies.rs`.
+pub(super) const REPLY: &str = "0x20/0x20";
 pub(super) const CLEAR: &str = "-j MARK --set-xmark 0x0/0xffffffff";
 
 /// What a counter's comment begins with; the subnet's name follows.

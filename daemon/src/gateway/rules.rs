@@ -15,7 +15,7 @@ use ipnet::IpNet;
 
 use super::inputs::{Inputs, SubnetInput};
 use super::matches::{
-    CLEAR, COUNTER, FORWARD, LOCAL_ONLY, MASQUERADE, NAT, Names, accepts, from, marked, no_end_points,
+    CLEAR, COUNTER, FORWARD, LOCAL_ONLY, MASQUERADE, NAT, Names, REPLY, accepts, from, marked, no_end_points,
     not_from, not_to, reject, rule, set_mark, to,
 };
 use super::sets::{overlay, policy_sets};
@@ -231,6 +231,7 @@ fn nat_outgoing(inputs: &Inputs, family: Family, names: &Names, random: &str) ->
     let mut rules = Vec::from([
         // Do not masquerade replies to connections that were routed in.
         Rule::new("-p tcp -m tcp --tcp-flags SYN NONE -m conntrack --ctstate NEW -j RETURN"),
+        rule(&["-p udp", &marked(REPLY), "-j RETURN"]),
         rule(&[&not_from(&names.subnets), &not_from(&names.other_node), &to(&names.nat), "-j RETURN"]),
         rule(&[&from(&names.nat_policy), &not_to(&names.subnets), "-j OVN-NAT-POLICY"]),
         rule(&[&marked(NAT), masquerade]),

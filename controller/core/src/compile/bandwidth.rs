@@ -51,16 +51,17 @@ fn limit(
     let burst = (rate / 4).max(LEAST_BURST_KBIT);
     let bandwidth =
         [("rate", rate), ("burst", burst)].map(|(key, value)| (Atom::from(key), Atom::from(value)));
-    rows::child(
-        Table::Qos,
-        &key(switch, direction, priority, matching),
-        RowKey::new(Table::LogicalSwitch, switch),
-        "qos_rules",
-    )
-    .whole("direction", Value::string(direction))
-    .whole("priority", Value::integer(priority))
-    .whole("match", Value::string(matching))
-    .whole("bandwidth", Value::Map(bandwidth.into_iter().collect()))
-    .ids(&[rows::RULE_OWNER])
-    .add(facts);
+    row(switch, (direction, priority), matching)
+        .whole("bandwidth", Value::Map(bandwidth.into_iter().collect()))
+        .add(facts);
+}
+
+/// A QoS row of a switch, still without an effect.
+pub(super) fn row(switch: &str, (direction, priority): (&str, i64), matching: &str) -> rows::RowBuilder {
+    let key = key(switch, direction, priority, matching);
+    rows::child(Table::Qos, &key, RowKey::new(Table::LogicalSwitch, switch), "qos_rules")
+        .whole("direction", Value::string(direction))
+        .whole("priority", Value::integer(priority))
+        .whole("match", Value::string(matching))
+        .ids(&[rows::RULE_OWNER])
 }

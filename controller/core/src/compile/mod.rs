@@ -51,6 +51,7 @@ mod ippool;
 mod lb_rule;
 mod lookup;
 pub mod meters;
+mod mtu;
 mod namespace;
 mod nat;
 mod node;

@@ -12,9 +12,9 @@ use crds::{keys, names};
 use ovsdb::Value;
 
 use super::lookup::gateways;
-use super::subnet::acls;
 use super::subnet::localnet::{self, Segment};
-use super::{dhcp, nat, restored, restricted, rows, security_group, selected, steering, u2o};
+use super::subnet::{acls, gateway};
+use super::{dhcp, nat, restored, restricted, rows, security_group, selected, steering, u2o, vip};
 use crate::compile::view::View;
 use crate::model::compiled::{
     Column, EventFact, Facts, Fields, Gate, Gone, Keep, Kind, KubeFact, ObjectRef, RowKey, Table,
@@ -183,7 +183,9 @@ fn interface(
     if nic.ovn {
         logical_port(view, object, nic, &subnet, &allocation, facts);
         let grouped = security_group::join(view, object, serving, (&subnet, &allocation), facts);
-        rerouted = selected::join(view, (object, &pod.uid), nic.provider, &allocation, grouped, facts);
+        let vips = vip::of_port(view, object, serving, &subnet, &allocation);
+        let port = selected::Port { provider: nic.provider, allocation: &allocation, vips: &vips, grouped };
+        rerouted = selected::join(view, (object, &pod.uid), &port, facts);
         acls::join_vlan(&allocation.subnet, &subnet, &allocation.port, facts);
         if confined.is_some() {
             acls::join_restricted(&allocation.subnet, &subnet, &allocation.port, facts);
@@ -351,9 +353,9 @@ fn memberships(
     if (!default_vpc && subnet.spec.vlan.is_empty()) || !subnet.is_ovn() {
         return;
     }
-    // The join subnet uses no gateway. An invalid subnet's unit keeps its pods in the groups that they are in.
-    if allocation.subnet != config.node_switch && subnet.invalid.is_none() && !own {
-        if default_vpc && subnet.has_logical_gateway() && subnet.spec.gateway_type != "centralized" {
+    // An invalid subnet's unit keeps its pods in the groups that they are in.
+    if subnet.invalid.is_none() && !own {
+        if gateway::distributed(config, &allocation.subnet, subnet) {
             facts.members.push(rows::member(&rows::egress_group(&pod.node), &allocation.port));
         }
         if u2o::uses_kube_proxy(config, &allocation.subnet, subnet) {

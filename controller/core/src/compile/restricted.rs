@@ -1,12 +1,11 @@
 //! What a namespace's settings mean for its pods' ports. Annotations can change at any time, so these rules also
 //! apply to running pods.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::keys;
 
-use super::rows;
+use super::{rows, vip};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::isolation::{NOT_ADMITTED, POD_SECURITY, RESTRICTED};
@@ -32,7 +31,7 @@ pub(super) fn confine(
     let is_off = |key| port_options::flag(&pod.requests, key).map(|flag| flag == Ok(false));
     let mut ignored: Vec<&str> = BYPASSES.into_iter().filter(|key| is_off(key) == Some(false)).collect();
     ignored.extend((is_off(keys::PORT_SECURITY) == Some(true)).then_some(keys::PORT_SECURITY));
-    let granted = granted_vips(view, object, allocation);
+    let granted = vip::granted(view, object, allocation);
     let (vips, others): (Vec<PortVip>, Vec<PortVip>) = port_options::vips(&pod.requests)
         .flatten()
         .partition(|vip| vip.address().is_some_and(|ip| granted.contains(&ip)));
@@ -50,14 +49,6 @@ pub(super) fn confine(
         vips.iter().map(ToString::to_string).collect::<Vec<_>>().join(",").into(),
     );
     Some(PodView { requests, ..pod.clone() })
-}
-
-/// The addresses of the Vips that a port may answer for.
-fn granted_vips(view: &dyn View, pod: &ObjectRef, allocation: &Allocation) -> Vec<IpAddr> {
-    let listed = view.pod(&pod.namespace, &pod.name).and_then(|pod| pod.requests.get(keys::AAPS).cloned());
-    let vips = listed.iter().flat_map(|list| crds::spelling::entries(list)).filter_map(|name| view.vip(name));
-    let held = vips.filter(|vip| vip.parents.contains(&allocation.port)).filter_map(|vip| vip.lease.clone());
-    held.filter(|held| held.subnet == allocation.subnet).flat_map(|held| held.ips()).collect()
 }
 
 /// The most tracked connections of a port. The namespace replaces the flag, and the pod can only lower the result.

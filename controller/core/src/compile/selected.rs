@@ -1,5 +1,6 @@
 //! The port groups and address sets that a pod's labels put it into.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::acl::Direction;
@@ -12,13 +13,21 @@ use crate::model::projected::Allocation;
 use crate::model::selector::PodSelector;
 use crate::stores::SHARED_NUMBERS;
 
-/// Adds the memberships of one interface. `grouped` is as in [`Part`]. Returns whether an egress gateway selects it.
+/// One interface of a pod.
+pub(super) struct Port<'a> {
+    pub(super) provider: &'a str,
+    pub(super) allocation: &'a Allocation,
+    /// The virtual IPs that it may hold. To policies, they are addresses of the pod.
+    pub(super) vips: &'a [IpAddr],
+    /// As in [`Part`].
+    pub(super) grouped: bool,
+}
+
+/// Adds the memberships of one interface. Returns whether an egress gateway selects it.
 pub(super) fn join(
     view: &dyn View,
     (pod, uid): (&ObjectRef, &Arc<str>),
-    provider: &str,
-    allocation: &Allocation,
-    grouped: bool,
+    &Port { provider, allocation, vips, grouped }: &Port<'_>,
     facts: &mut Facts,
 ) -> bool {
     let (stores, config, mut gateways) = (view.stores(), view.config(), Vec::new());
@@ -31,7 +40,8 @@ pub(super) fn join(
         }
         let common = selector.set_name(port);
         for sets in domains.iter().map(|domain| peer_sets::in_domain(&common, domain)) {
-            facts.entries.extend(allocation.ips().map(|ip| rows::address(&sets, ip)));
+            let addresses = allocation.ips().chain(vips.iter().copied());
+            facts.entries.extend(addresses.map(|ip| rows::address(&sets, ip)));
         }
     };
     let in_custom_vpc =

@@ -17,7 +17,8 @@ use super::rows::{self, NO_EFFECT};
 use super::{report, vip_egress};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Keep, Kind, ObjectRef, RowKey, Table};
-use crate::model::projected::{Allocation, AllocationStatus, SubnetView, VipView};
+use crate::model::port_options::{self, PortVip};
+use crate::model::projected::{Allocation, AllocationStatus, PodView, SubnetView, VipView};
 use crate::model::watched::Vip;
 
 /// Condition reason: the addresses are allocated.
@@ -125,9 +126,36 @@ fn ports(
             .ids(&[("ls", &*allocation.subnet), (MARK, name)])
             .add(facts);
         if !parents.is_empty() {
-            vip_egress::add(view, subnet, *ip, facts);
+            vip_egress::add(view, &allocation.subnet, subnet, *ip, facts);
         }
     }
+}
+
+/// The addresses of the Vips that a port may answer for.
+pub(super) fn granted(view: &dyn View, pod: &ObjectRef, allocation: &Allocation) -> Vec<IpAddr> {
+    let listed = view.pod(&pod.namespace, &pod.name).and_then(|pod| pod.requests.get(keys::AAPS).cloned());
+    let vips = listed.iter().flat_map(|list| crds::spelling::entries(list)).filter_map(|name| view.vip(name));
+    let held = vips.filter(|vip| vip.parents.contains(&allocation.port)).filter_map(|vip| vip.lease.clone());
+    held.filter(|held| held.subnet == allocation.subnet).flat_map(|held| held.ips()).collect()
+}
+
+/// Those addresses, and the subnet's `vips` that the port lists.
+pub(super) fn of_port(
+    view: &dyn View,
+    object: &ObjectRef,
+    pod: &PodView,
+    subnet: &SubnetView,
+    allocation: &Allocation,
+) -> Vec<IpAddr> {
+    let mut addresses = granted(view, object, allocation);
+
+    let listed = port_options::vips(&pod.requests).flatten().filter_map(PortVip::address);
+    let is_virtual = |ip: &IpAddr| subnet.spec.vips.iter().any(|text| text.trim().parse() == Ok(*ip));
+    addresses.extend(listed.filter(is_virtual));
+
+    addresses.sort();
+    addresses.dedup();
+    addresses
 }
 
 fn fields(view: &dyn View, object: &ObjectRef, vip: &VipView, allocation: &Allocation, facts: &mut Facts) {

@@ -8,15 +8,16 @@ use std::net::IpAddr;
 use crds::names;
 use crds::net::Family;
 
+use super::acl::{self, FAMILIES};
 use super::rows::{self, RULE_OWNER};
+use super::subnet::gateway;
 use crate::compile::view::View;
-use crate::model::compiled::{Facts, Table, VIP_SET};
+use crate::model::compiled::{Facts, Keep, RowKey, Table, VIP_SET};
 use crate::model::projected::{AllocationStatus, SharedUnit, SubnetView};
 
 /// Lets a virtual IP that has a parent pod leave its subnet.
-pub(super) fn add(view: &dyn View, subnet: &SubnetView, ip: IpAddr, facts: &mut Facts) {
-    let is_in_default_vpc = *subnet.spec.vpc == *view.config().cluster_router;
-    if is_in_default_vpc && subnet.has_logical_gateway() && subnet.spec.gateway_type != "centralized" {
+pub(super) fn add(view: &dyn View, name: &str, subnet: &SubnetView, ip: IpAddr, facts: &mut Facts) {
+    if gateway::distributed(view.config(), name, subnet) {
         rows::need(facts, SharedUnit::VipEgress);
         facts.entries.push(rows::address(VIP_SET, ip));
     }
@@ -24,21 +25,31 @@ pub(super) fn add(view: &dyn View, subnet: &SubnetView, ip: IpAddr, facts: &mut 
 
 /// The unit of [`SharedUnit::VipEgress`]: the address sets, and a policy for each node and family.
 pub(super) fn compile(view: &dyn View, facts: &mut Facts) {
-    for family in [Family::V4, Family::V6] {
+    for family in FAMILIES {
         rows::root(Table::AddressSet, &rows::address_set(VIP_SET, family).key).ids(&[RULE_OWNER]).add(facts);
     }
 
     let router = &view.config().cluster_router;
     for node in view.node_names().iter() {
         let port = names::node_port(node);
-        let AllocationStatus::Held(join) = view.lease(&port) else { continue };
+        let AllocationStatus::Held(join) = view.lease(&port) else {
+            // The node's other policies stay too.
+            let keys =
+                FAMILIES.map(|family| rows::policy_key(router, rows::GATEWAY, &on_node(&port, family)));
+            facts.keeps.extend(keys.map(|key| Keep::Row(RowKey::new(Table::Policy, key))));
+            continue;
+        };
 
         for hop in join.ips() {
-            let field = rows::ip_field(&hop);
-            let set = rows::address_set(VIP_SET, Family::of(&hop)).key;
-            // A node's name is a DNS name, so it needs no escaping.
-            let matching = format!("{field}.src == ${set} && is_chassis_resident(\"{port}\")");
+            let matching = on_node(&port, Family::of(&hop));
             rows::policy(facts, router, rows::GATEWAY, &matching, Some(hop), &[RULE_OWNER]);
         }
     }
+}
+
+/// Matches the packets of virtual IPs on the node with this port.
+fn on_node(port: &str, family: Family) -> String {
+    let set = rows::address_set(VIP_SET, family).key;
+    // A node's name is a DNS name, so it needs no escaping.
+    format!("{}.src == ${set} && is_chassis_resident(\"{port}\")", acl::ip(family))
 }

@@ -44,6 +44,8 @@ pub(crate) enum Link {
     ForeignIngress,
     /// The address of a `switch_lb_vip` Vip that has `attachSubnets`.
     AttachedVip(IpAddr),
+    /// A ProviderNetwork whose MTU a node reports, beside that of its overlay pods.
+    KnownMtus(Arc<str>),
     /// A name in OVN, where dashes and dots are the same.
     DotForm(Arc<str>),
     // The constants and functions below describe the remaining variants.
@@ -174,6 +176,11 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
             let subnets = meta.annotations.get(keys::LOAD_BALANCER_SUBNETS);
             links.extend(subnets.into_iter().flat_map(|list| list.split_terminator(',')).map(layer2_nodes));
             links.extend(meta.labels.get(keys::BGP).filter(|value| &***value == "true").map(|_| bgp_nodes()));
+            if meta.annotations.contains_key(keys::POD_MTU) {
+                let suffix = keys::provider_network_key("", "mtu");
+                let networks = meta.labels.iter().filter_map(|(key, _)| key.strip_suffix(&suffix));
+                links.extend(networks.map(|network| Link::KnownMtus(network.into())));
+            }
         }
         Object::Service(service) => {
             let spec = &service.spec;

@@ -10,6 +10,7 @@ use ovsdb::Value;
 use super::super::{rows, steering};
 use crate::compile::view::View;
 use crate::model::compiled::{Column, Facts, Gone, Keep, RowKey, Table};
+use crate::model::io::Config;
 use crate::model::projected::{AllocationStatus, Selecting, SubnetView};
 use crate::model::validate;
 
@@ -42,6 +43,14 @@ pub(super) fn centralized(view: &dyn View, subnet: &SubnetView) -> bool {
     subnet.has_logical_gateway()
         && subnet.spec.gateway_type == "centralized"
         && *subnet.spec.vpc == *view.config().cluster_router
+}
+
+/// Whether the subnet's egress leaves through each pod's own node. The join subnet uses no gateway.
+pub(in crate::compile) fn distributed(config: &Config, name: &str, subnet: &SubnetView) -> bool {
+    subnet.has_logical_gateway()
+        && subnet.spec.gateway_type != "centralized"
+        && *subnet.spec.vpc == *config.cluster_router
+        && *name != *config.node_switch
 }
 
 /// Adds the policies. Without a usable node the existing ones stay, since a gateway that may be down is no

@@ -7,6 +7,7 @@ pub(crate) mod gateway;
 pub(super) mod localnet;
 pub(crate) mod querier;
 pub(super) use localnet::network_problem;
+mod replies;
 mod spec;
 pub(super) mod stateless;
 mod status;
@@ -62,7 +63,8 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
             localnet::limit_broadcasts(view, name, &subnet.spec, outcome.querier.config.clone());
         topology::switch(config, name, other_config, &mut facts);
         if subnet.has_logical_gateway() {
-            topology::logical_gateway(config, name, &subnet, &usage, &mut facts);
+            topology::logical_gateway(view, name, &subnet, &usage, &mut facts);
+            replies::rows(view, name, &subnet, &mut facts);
         }
         if !subnet.spec.vlan.is_empty() {
             localnet::rows(view, name, &subnet.spec, &mut facts);

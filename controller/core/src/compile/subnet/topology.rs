@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crds::{names, net};
+use crds::names;
+use crds::net::{self, DualIps};
 use ovsdb::Value;
 
-use super::super::dhcp;
 use super::super::rows::{self, RowBuilder};
+use super::super::{dhcp, mtu};
 use super::localnet;
 use crate::compile::view::View;
 use crate::ipam::mac;
@@ -26,21 +27,27 @@ pub(super) fn switch(config: &Config, name: &str, other_config: Option<Column>, 
     row.add(facts);
 }
 
-/// Adds the switch's port to the router and returns the router port, still without addresses.
+/// Adds the switch's port to the router and returns the router port, still without its column of `addresses`.
 pub(super) fn router_port(
-    config: &Config,
+    view: &dyn View,
     name: &str,
     subnet: &SubnetView,
     table: &str,
+    addresses: DualIps,
     facts: &mut Facts,
 ) -> RowBuilder {
+    let mtu = mtu::of_underlay(view, &subnet.spec);
+    if mtu.is_some() {
+        mtu::pass_errors(view, name, addresses, facts);
+    }
+
     let router = &*subnet.spec.vpc;
     let (switch_port, router_port) = (names::switch_port(name, router), names::router_port(router, name));
     rows::named(Table::LogicalSwitchPort, &switch_port, RowKey::new(Table::LogicalSwitch, name), "ports")
         .whole("type", Value::string("router"))
         .whole("addresses", Value::strings(["router"]))
         .keys("options", [("router-port", &router_port)])
-        .ids(&[&[("ls", name)][..], localnet::external_ids(config, name)].concat())
+        .ids(&[&[("ls", name)][..], localnet::external_ids(view.config(), name)].concat())
         .add(facts);
     let mut port = rows::named(
         Table::LogicalRouterPort,
@@ -48,7 +55,7 @@ pub(super) fn router_port(
         RowKey::new(Table::LogicalRouter, router),
         "ports",
     )
-    .column("options", route_table(table))
+    .column("options", port_options(subnet, table, mtu))
     .ids(&[("lr", router)]);
     for (column, value) in dhcp::advertisements(&subnet.spec) {
         port = port.column(column, value);
@@ -59,18 +66,20 @@ pub(super) fn router_port(
 /// Makes the VPC's router the subnet's gateway. While another port has the gateway address, the router keeps
 /// its current one.
 pub(super) fn logical_gateway(
-    config: &Config,
+    view: &dyn View,
     name: &str,
     subnet: &SubnetView,
     usage: &Usage,
     facts: &mut Facts,
 ) {
+    let config = view.config();
     let spec = &subnet.spec;
     let nets = net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default();
     let gateways = net::parse_dual_ips(subnet.gateway()).unwrap_or_default();
     // The MAC must not change, since hosts have it in their neighbour tables.
     let mac = mac::format(mac::draw(config.seed, &["router port", &names::router_port(&spec.vpc, name)], 0));
-    let port = router_port(config, name, subnet, &spec.route_table, facts).initial("mac", Value::string(mac));
+    let port = router_port(view, name, subnet, &spec.route_table, gateways, facts)
+        .initial("mac", Value::string(mac));
     let networks = Value::strings(gateways.with_prefix(&nets));
     let vip_conflict = !usage.contested_gateways.is_empty() || subnet.serving.is_some();
     if vip_conflict { port.initial("networks", networks) } else { port.whole("networks", networks) }
@@ -81,12 +90,13 @@ pub(super) fn logical_gateway(
     }
 }
 
-fn route_table(name: &str) -> Column {
-    if name.is_empty() {
-        Column::map_without([] as [(&str, &str); 0], &["route_table"])
-    } else {
-        Column::keys([("route_table", name)])
-    }
+fn port_options(subnet: &SubnetView, table: &str, mtu: Option<u32>) -> Column {
+    const TABLE: &str = "route_table";
+    let table = (!table.is_empty()).then(|| (TABLE, table.to_owned()));
+    let mtu = mtu.map(|mtu| (mtu::MTU, mtu.to_string()));
+
+    let managed: &[&str] = if subnet.spec.vlan.is_empty() { &[TABLE] } else { &[TABLE, mtu::MTU] };
+    Column::map_without(table.into_iter().chain(mtu), managed)
 }
 
 /// One virtual port per virtual IP, shared by the pods that list it. Two ports must not answer for one
@@ -120,7 +130,7 @@ pub(super) fn vips(view: &dyn View, name: &Arc<str>, subnet: &SubnetView, usage:
             .ids(&[("ls", name)])
             .add(facts);
         if !parents.is_empty() {
-            crate::compile::vip_egress::add(view, subnet, ip, facts);
+            crate::compile::vip_egress::add(view, name, subnet, ip, facts);
         }
     }
 }

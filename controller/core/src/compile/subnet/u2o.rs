@@ -74,12 +74,10 @@ pub(super) fn rows(
     };
     let nets = net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default();
     let table = own_table(view.config(), name, subnet);
-    topology::router_port(view.config(), name, subnet, table.as_ref().unwrap_or(&spec.route_table), facts)
+    let addresses = DualIps { v4: allocation.v4, v6: allocation.v6 };
+    topology::router_port(view, name, subnet, table.as_ref().unwrap_or(&spec.route_table), addresses, facts)
         .whole("mac", Value::string(allocation.mac.clone()))
-        .whole(
-            "networks",
-            Value::strings(DualIps { v4: allocation.v4, v6: allocation.v6 }.with_prefix(&nets)),
-        )
+        .whole("networks", Value::strings(addresses.with_prefix(&nets)))
         .add(facts);
     querier::ip_object(name, subnet, &allocation, facts);
     status([&allocation.joined(","), &allocation.mac, &spec.vpc], facts);

@@ -10,7 +10,7 @@ use ovsdb::Value;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use super::super::{bandwidth, rows, service_link, subnet};
+use super::super::{bandwidth, mtu, rows, service_link, subnet};
 use super::routes::Route;
 use crate::compile::view::View;
 use crate::model::compiled::{Column, Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
@@ -137,8 +137,9 @@ fn connect(
     .whole("networks", Value::strings(ips.with_prefix(&nets)))
     .whole("mac", Value::string(allocation.mac.clone()))
     .ids(&of_router.iter().map(|(k, v)| (*k, &**v)).collect::<Vec<_>>());
-    if let Some(options) = super::mtu::options(view, router, &external.spec) {
+    if let Some(options) = mtu::external_options(view, router, &external.spec) {
         router_port = router_port.column("options", options);
+        mtu::pass_errors(view, name, ips, facts);
     }
     router_port.add(facts);
     let switch = RowKey::new(Table::LogicalSwitch, name.clone());

@@ -3,7 +3,6 @@
 
 pub(crate) mod bfd;
 pub(super) mod external;
-mod mtu;
 mod peerings;
 mod policies;
 pub(crate) mod routes;

@@ -66,7 +66,7 @@ tables! {
     /// Key: `<load balancer>|<vip>`.
     HealthCheck = "Load_Balancer_Health_Check" [vip options];
     /// Key: `<switch>|<direction>|<priority>|<match>`.
-    Qos = "QoS" [direction priority match bandwidth];
+    Qos = "QoS" [direction priority match bandwidth action];
 }
 
 /// Columns that hold strong references to rows of other tables: parent, column, child.

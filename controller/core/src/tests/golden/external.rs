@@ -582,35 +582,3 @@ fn extra_subnets_need_no_default_one() {
     let ready = status(&bench, &vpc("blue"), "Ready");
     assert!(ready.starts_with("True") && ready.contains("external"), "{ready}");
 }
-
-#[test]
-fn the_router_port_has_the_smaller_mtu_of_its_two_sides() {
-    let mut bench = made();
-    let mtu = |bench: &Bench| {
-        let replica = bench.db.replica();
-        let port =
-            replica.rows("Logical_Router_Port").find(|row| row.str("name") == Some("blue-wan")).unwrap();
-        let [mtu, bypass] = ["gateway_mtu", "gateway_mtu_bypass"].map(|key| port.map_get("options", key));
-        assert_eq!(bypass, mtu.and(Some("tcp")));
-        mtu.map(str::to_owned)
-    };
-    let announce = |bench: &mut Bench, node: &str, of_pods: &str| {
-        let metadata = json!({
-            "annotations": { "ovn.kubernetes.io/pod_mtu": of_pods },
-            "labels": { "net1.provider-network.kubernetes.io/mtu": "1500" },
-        });
-        super::edit(bench, &cluster(Kind::Node, node), json!({ "metadata": metadata }));
-    };
-    assert_eq!(mtu(&bench), None, "the daemons of an earlier release announce no MTU");
-
-    announce(&mut bench, "n-1", "1400");
-    announce(&mut bench, "n-2", "large");
-    assert_eq!(mtu(&bench).as_deref(), Some("1400"));
-    announce(&mut bench, "n-2", "8900");
-    assert_eq!(mtu(&bench).as_deref(), Some("1500"));
-
-    super::edit(&mut bench, &subnet("b-1"), json!({ "spec": { "mtu": 1300 } }));
-    assert_eq!(mtu(&bench).as_deref(), Some("1300"));
-    super::edit(&mut bench, &subnet("b-1"), json!({ "spec": { "mtu": 1500 } }));
-    assert_eq!(mtu(&bench), None, "both sides have the same MTU");
-}

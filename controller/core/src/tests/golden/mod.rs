@@ -18,6 +18,7 @@ mod external;
 mod isolation;
 mod kube_ovn;
 mod kubevirt;
+mod mtu;
 mod multicast;
 mod nat;
 mod networks;

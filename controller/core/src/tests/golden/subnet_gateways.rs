@@ -5,9 +5,12 @@ use serde_json::json;
 
 use super::networks::{add, all_rows, names, status, subnet, two_nodes};
 use super::{cluster, lead, pod, restart};
-use crate::compile::tests::fake::Families;
+use crate::compile::compile;
+use crate::compile::tests::fake::{Families, config};
 use crate::model::compiled::Kind;
+use crate::model::datapath::Datapath;
 use crate::model::io::Input;
+use crate::pipeline::Core;
 use crate::tests::sim::Bench;
 
 #[test]
@@ -238,4 +241,29 @@ fn a_gateway_type_change_is_make_before_break() {
     let after = bench.api.writes.iter().filter(|write| write.contains(" Pod ")).count();
     assert_eq!(after, writes, "no pod is written to");
     assert!(bench.api.get(&subnet("s")).unwrap()["spec"]["gatewayNode"].as_str().is_none_or(str::is_empty));
+}
+
+#[test]
+fn udp_replies_are_marked_only_on_the_kernel_datapath() {
+    let mut bench = two_nodes();
+    let marked = |bench: &Bench| -> Vec<String> {
+        let replica = bench.db.replica();
+        let switches = replica.rows("Logical_Switch");
+        let with_rules =
+            switches.filter(|row| row.get("qos_rules").is_some_and(|rules| rules.set_uuids().count() > 0));
+        with_rules.map(|row| row.str("name").unwrap().to_owned()).collect()
+    };
+
+    for (userspace, expected) in [(Some(true), &[][..]), (None, &[]), (Some(false), &["ovn-default"])] {
+        bench.processes.iter_mut().for_each(|process| process.paused = true);
+        let core = Core::new(config(Families::V4), compile);
+        let process = bench.start_with(core.with_datapath(Datapath { userspace, ..Datapath::default() }));
+        bench.elect(process);
+        bench.settle();
+
+        assert_eq!(marked(&bench), expected, "{userspace:?}");
+    }
+
+    super::edit(&mut bench, &subnet("ovn-default"), json!({ "spec": { "natOutgoing": false } }));
+    assert_eq!(marked(&bench), [""; 0]);
 }

@@ -294,3 +294,42 @@ fn virtual_ips_with_a_parent_leave_through_their_node() {
     assert_eq!(egress(&bench), (vec![], vec![]));
     assert!(bench.db.replica().rows("Address_Set").all(|row| !row.str("name").unwrap().contains("_vips")));
 }
+
+#[test]
+fn a_selector_covers_the_virtual_ips_that_its_pods_may_hold() {
+    let mut bench = super::bench(Families::V4);
+    lead(&mut bench, Families::V4);
+    let peers = |bench: &Bench| -> Vec<String> {
+        let replica = bench.db.replica();
+        let sets = replica.rows("Address_Set").filter(|row| row.str("name").unwrap().starts_with("ovn.sel."));
+        let addresses = sets.flat_map(|row| row.get("addresses").unwrap().set_strings());
+        addresses.filter(|ip| ip.starts_with("10.16.3.")).map(str::to_owned).collect()
+    };
+    add(&mut bench, "held", json!({ "namespace": "web", "selector": ["app:x"], "v4ip": "10.16.3.3" }));
+    add(&mut bench, "foreign", json!({ "namespace": "other", "selector": ["app:x"], "v4ip": "10.16.3.4" }));
+    super::edit(
+        &mut bench,
+        &cluster(Kind::Subnet, "ovn-default"),
+        json!({ "spec": { "vips": ["10.16.3.5"] } }),
+    );
+    let from = json!([{ "podSelector": { "matchLabels": { "app": "x" } } }]);
+    let policy = json!({ "spec": { "podSelector": {}, "ingress": [{ "from": from }] } });
+    bench.api.create(&ObjectRef::namespaced(Kind::NetworkPolicy, "web", "from-x"), policy).unwrap();
+
+    let annotations = json!({
+        "ovn.kubernetes.io/aaps": "held,foreign",
+        "ovn.kubernetes.io/port_security": "true",
+        "ovn.kubernetes.io/port_vips": "10.16.3.5,10.16.3.6",
+    });
+    for name in ["a", "b"] {
+        bench.add_pod_with(name, "n-1", annotations.clone());
+        super::edit(&mut bench, &pod(name), json!({ "metadata": { "labels": { "app": "x" } } }));
+    }
+    assert_eq!(peers(&bench), ["10.16.3.3", "10.16.3.5"]);
+
+    super::edit(&mut bench, &pod("a"), json!({ "metadata": { "labels": { "app": "y" } } }));
+    assert_eq!(peers(&bench), ["10.16.3.3", "10.16.3.5"], "the other pod can still hold them");
+    super::annotate(&mut bench, &pod("b"), json!({ "aaps": "foreign" }));
+    assert_eq!(peers(&bench), ["10.16.3.5"]);
+    bench.verify();
+}
