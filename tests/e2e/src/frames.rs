@@ -9,12 +9,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use lab::checks::probe::PodView;
-use lab::node;
 use lab::progress::{Look, wait_for};
 use lab::run::{capture, command};
 
 use crate::cluster::{Cluster, PATIENCE};
-use crate::flow;
 
 /// A hardware address.
 pub type Mac = [u8; 6];
@@ -114,19 +112,17 @@ fn hex(bytes: &[u8]) -> String {
 
 /// `frames` in the network namespace of a pod.
 fn inside(cluster: &Cluster, pod: &PodView, arguments: &[String]) -> Result<std::process::Command> {
-    let on = cluster.lab.node(&pod.node)?;
-    // From outside the node, its /var/run symlink would resolve to the machine's /run.
-    let netns = flow::netns(cluster, &on, pod)?.replace("/var/run/", "/run/");
-    let netns = node::path_in(&cluster.lab, &on, &netns)?;
+    let netns = crate::sockets::netns_of(cluster, pod)?;
     let mut enter = command("nsenter", [format!("--net={}", netns.display())]);
-    enter.arg(program()?).args(arguments);
+    enter.arg(built_program("frames")?).args(arguments);
     Ok(enter)
 }
 
-fn program() -> Result<PathBuf> {
+/// One of this crate's programs.
+pub(crate) fn built_program(name: &str) -> Result<PathBuf> {
     let own = std::env::current_exe()?;
-    let found = own.ancestors().map(|folder| folder.join("frames")).find(|path| path.is_file());
-    found.context("the frames program is not built; run `make e2e`")
+    let found = own.ancestors().map(|folder| folder.join(name)).find(|path| path.is_file());
+    found.with_context(|| format!("the program {name} is not built; run `make build`"))
 }
 
 struct Listener {

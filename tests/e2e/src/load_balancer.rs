@@ -1,5 +1,6 @@
 //! LoadBalancer Services, and the events that explain them.
 
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
@@ -61,6 +62,23 @@ pub fn expect_client_address(cluster: &Cluster, to: &[IpAddr]) -> Result<()> {
         let client = crate::network::outside_address(cluster, ip.is_ipv4())?.to_string();
         expect(cluster, &Source::Outside, &url(*ip, 80, "/cgi-bin/client"), &client)
     })
+}
+
+/// Waits until each address refuses TCP and UDP on a port, instead of staying silent.
+pub fn expect_refusals(client: &Host, to: &[IpAddr], port: u16) -> Result<()> {
+    for ip in to {
+        eventually(&format!("{ip} to refuse port {port} of {}", client.name), || {
+            for answer in [client.ask((*ip, port)), client.stream((*ip, port))?.ask()] {
+                let kind = answer.as_ref().err().and_then(|error| error.downcast_ref()).map(io::Error::kind);
+                // OVN's ICMP errors say that the host is unreachable, or that it is prohibited.
+                let refusals =
+                    [ErrorKind::ConnectionRefused, ErrorKind::HostUnreachable, ErrorKind::PermissionDenied];
+                ensure!(kind.is_some_and(|kind| refusals.contains(&kind)), "got {answer:?}");
+            }
+            Ok(())
+        })?;
+    }
+    Ok(())
 }
 
 fn expect(cluster: &Cluster, from: &Source, url: &str, expected: &str) -> Result<()> {

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
@@ -17,6 +17,14 @@ use crate::servers::eventually;
 /// Long enough for one retransmission.
 const CONNECT: Duration = Duration::from_millis(1800);
 
+/// The path of a pod's network namespace on the machine.
+pub(crate) fn netns_of(cluster: &Cluster, pod: &PodView) -> Result<PathBuf> {
+    let on = cluster.lab.node(&pod.node)?;
+    // From outside the node, its /var/run symlink would resolve to the machine's /run.
+    let path = crate::flow::netns(cluster, &on, pod)?.replace("/var/run/", "/run/");
+    node::path_in(&cluster.lab, &on, &path)
+}
+
 /// A network namespace.
 pub struct Host {
     /// What its servers answer with.
@@ -27,9 +35,7 @@ pub struct Host {
 impl Host {
     /// That of a pod.
     pub fn pod(cluster: &Cluster, pod: &PodView) -> Result<Self> {
-        let on = cluster.lab.node(&pod.node)?;
-        let path = crate::flow::netns(cluster, &on, pod)?.replace("/var/run/", "/run/");
-        Ok(Self { name: pod.name.clone(), netns: File::open(node::path_in(&cluster.lab, &on, &path)?)? })
+        Self::at(&pod.name, &netns_of(cluster, pod)?)
     }
 
     /// That of `out`, `vlan100` or `vlan200`.

@@ -43,7 +43,7 @@ fn release(cluster: &Cluster, pod: &PodView) -> Result<()> {
 }
 
 #[apply(cluster_test)]
-fn a_vip_leaves_through_the_node_of_the_pod_that_holds_it(cluster: &Cluster) -> Result<()> {
+fn a_vip_works_like_the_address_of_the_pod_that_holds_it(cluster: &Cluster) -> Result<()> {
     let lab = &cluster.lab;
     let family = lab.plan.family;
     let mut made = Made::new(cluster);
@@ -60,6 +60,9 @@ fn a_vip_leaves_through_the_node_of_the_pod_that_holds_it(cluster: &Cluster) -> 
     let namespace = Namespace::create(cluster, NAME)?;
     let parent = json!({ crds::keys::LOGICAL_SWITCH: NAME, "ovn.kubernetes.io/aaps": NAME });
     let pods = start(&namespace, [("web-1", "n1", parent.clone()), ("web-2", "n2", parent)])?;
+    let [guarded] = start(&namespace, [("guarded", "n1", json!({}))])?;
+    let from_web = json!([{ "from": [{ "podSelector": { "matchLabels": { "app": "web" } } }] }]);
+    servers::policy(&namespace, "guarded", json!({ "ingress": from_web }))?;
     cluster.settle_flows()?;
 
     for pod in &pods {
@@ -76,6 +79,10 @@ fn a_vip_leaves_through_the_node_of_the_pod_that_holds_it(cluster: &Cluster) -> 
                 ensure!(seen.to_canonical() == expected, "it is seen as {seen}");
                 Ok(())
             })?;
+
+            let url = probe::url(guarded.address(ip.is_ipv4())?, PORT, "/");
+            let fetch = format!("curl -fsSg --noproxy '*' -m 2 --interface {ip} {url}");
+            eventually(&format!("a podSelector to admit {ip}"), || servers::shell(cluster, pod, &fetch))?;
         }
         release(cluster, pod)?;
     }

@@ -8,6 +8,7 @@ mod ipsec;
 mod ipvs;
 mod kubeadm;
 mod pings;
+mod traffic;
 
 use std::collections::BTreeMap;
 

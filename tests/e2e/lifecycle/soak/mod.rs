@@ -14,6 +14,7 @@ use anyhow::{Context, Result, ensure};
 use e2e::cluster::Cluster;
 use e2e::crashes::Crashes;
 use e2e::lifecycle::with_lab;
+use e2e::open_connections::{Kind, Stage, with_stage};
 use e2e::sockets::Host;
 use lab::images::Binaries;
 use lab::install::{self, Options};
@@ -71,8 +72,12 @@ impl<'a> Soak<'a> {
         quiet_step("  recovery", || recovery::wait(self.cluster, &self.features))
     }
 
-    /// Creates everything, runs `work` while denied traffic is sent, deletes everything and looks for leaks.
-    fn run(&self, seed: u64, work: impl FnOnce(&mut Changes<'_>, &Denied) -> Result<()>) -> Result<()> {
+    /// Creates everything, runs `work` while denied traffic is sent and streams are open, deletes everything and looks for leaks.
+    fn run(
+        &self,
+        seed: u64,
+        work: impl FnOnce(&mut Changes<'_>, &Denied, &mut Stage<'_>) -> Result<()>,
+    ) -> Result<()> {
         let cluster = self.cluster;
         let mut changes = Changes { cluster, features: &self.features, random: StdRng::seed_from_u64(seed) };
         // The permanent features have the rules that deny.
@@ -81,7 +86,7 @@ impl<'a> Soak<'a> {
         Denied::during(&self.features, |denied| {
             changes.create(false)?;
             self.recover()?;
-            work(&mut changes, denied)
+            with_stage(cluster, &Kind::ALL, |stage| work(&mut changes, denied, stage))
         })?;
         quiet_step("deletion", || {
             changes.delete_all()?;
@@ -92,15 +97,23 @@ impl<'a> Soak<'a> {
     /// Injects each fault once, in random order and on a random node.
     fn with_faults(&self, seed: u64, faults: &[Fault]) -> Result<()> {
         let crashes = Crashes::watch(&self.cluster.lab);
-        self.run(seed, |changes, denied| {
+        self.run(seed, |changes, denied, stage| {
             let mut faults = faults.to_vec();
             faults.shuffle(&mut changes.random);
             for fault in faults {
                 let node = self.cluster.nodes()?.choose(&mut changes.random).cloned().context("no node")?;
                 let outcome = step(&format!("seed {seed}: {fault:?} on {}", node.name), || {
-                    changes.make(CHANGES)?;
-                    fault.inject(self.cluster, &node, || changes.make(CHANGES))?;
-                    self.recover()
+                    change_under_streams(changes, CHANGES, stage)?;
+
+                    if matches!(fault, Fault::PowerLoss) {
+                        stage.close();
+                    }
+                    // A fault may end allowed connections, but must not readmit forbidden ones.
+                    stage.hold_during(|| {
+                        fault.inject(self.cluster, &node, || changes.make(CHANGES))?;
+                        self.recover()
+                    })?;
+                    stage.reopen()
                 });
                 crashes.expect_none().and(denied.expect_none_arrived()).and(outcome)?;
             }
@@ -110,10 +123,10 @@ impl<'a> Soak<'a> {
 
     /// Faults restart the processes, so only a run without any shows whether they grow.
     fn without_faults(&self, seed: u64) -> Result<()> {
-        self.run(seed, |changes, _| {
+        self.run(seed, |changes, _, stage| {
             let mut usage_after = |rounds| {
                 for _ in 0..rounds {
-                    changes.make(5 * CHANGES)?;
+                    change_under_streams(changes, 5 * CHANGES, stage)?;
                     self.recover()?;
                 }
                 Usage::take(self.cluster)
@@ -122,6 +135,17 @@ impl<'a> Soak<'a> {
             warm.expect_no_growth(&usage_after(6)?)
         })
     }
+}
+
+/// Edits the streams' own rules, and then makes other changes. Allowed streams must go on, and forbidden ones stay cut.
+///
+/// Single datagrams may be lost, since the userspace datapath drops a few whenever a port is added.
+fn change_under_streams(changes: &mut Changes<'_>, count: usize, stage: &mut Stage<'_>) -> Result<()> {
+    stage.edit_at_random(&mut changes.random)?;
+    stage.expect_rules()?;
+
+    stage.hold_during(|| changes.make(count))?;
+    stage.expect_rules()
 }
 
 fn seeds() -> Result<Vec<u64>> {

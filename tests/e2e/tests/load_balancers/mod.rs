@@ -1,5 +1,6 @@
 //! LoadBalancer Services in the default VPC, with addresses on the nodes' own network.
 
+mod any_packet;
 mod everyday;
 mod handover;
 mod metallb;

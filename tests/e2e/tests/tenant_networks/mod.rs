@@ -8,10 +8,13 @@ use std::net::IpAddr;
 use anyhow::{Context, Result, bail, ensure};
 use e2e::cluster::Cluster;
 use e2e::databases::ko;
-use e2e::load_balancer::{addresses, expect_client_address, expect_page, expect_warning, ingress};
+use e2e::load_balancer::{
+    addresses, expect_client_address, expect_page, expect_refusals, expect_warning, ingress,
+};
 use e2e::manifest::Manifest;
 use e2e::network::{reaches, seen_as};
 use e2e::servers::{blocked, eventually};
+use e2e::sockets::Host;
 use e2e::{apply, cluster_test};
 use lab::checks::example::{self, ready_pod};
 use lab::checks::probe::{self, PodView, Source};
@@ -190,6 +193,7 @@ fn serves(tenant: &Tenant<'_>) -> Result<Value> {
         .iter()
         .try_for_each(|from| expect_page(cluster, from, &ips, &web.name))?;
     expect_client_address(cluster, &ips)?;
+    expect_refusals(&Host::lab(cluster, "out")?, &ips, 81)?;
     for ip in &ips {
         let seen = seen_as(cluster, &web.source(), ip.is_ipv4())?.to_string();
         ensure!(

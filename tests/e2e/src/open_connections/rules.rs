@@ -5,23 +5,40 @@ use serde_json::{Value, json};
 pub(super) const NAMESPACE: &str = "open-connections";
 /// No stream uses this port. It keeps lists from being empty, which would mean all ports.
 const UNUSED_PORT: u16 = 7000;
+const LINKED_VPC: &str = "open-connections";
 
+/// A kind of rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Kind {
+#[allow(missing_docs)]
+pub enum Kind {
     NetworkPolicy,
     AdminPolicy,
     BaselinePolicy,
     SecurityGroup,
     SubnetAcl,
+    /// The shared and exported Services of a Vpc, one for each port.
+    ServiceLink,
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 5] =
-        [Self::NetworkPolicy, Self::AdminPolicy, Self::BaselinePolicy, Self::SecurityGroup, Self::SubnetAcl];
+    /// All kinds. A link leaves the Subnet of all links behind.
+    pub const ALL: [Self; 6] = [
+        Self::NetworkPolicy,
+        Self::AdminPolicy,
+        Self::BaselinePolicy,
+        Self::SecurityGroup,
+        Self::SubnetAcl,
+        Self::ServiceLink,
+    ];
 
     /// The name of its object, its pod and that pod's subnet. On a shared switch, one kind's ACLs could hide another's fault.
-    pub(super) fn name(self) -> String {
+    pub fn name(self) -> String {
         format!("open{self:?}").to_lowercase()
+    }
+
+    /// The custom VPC of its subnet.
+    pub(super) fn vpc(self) -> Option<&'static str> {
+        (self == Self::ServiceLink).then_some(LINKED_VPC)
     }
 
     pub(super) fn cidrs(self) -> [String; 2] {
@@ -29,7 +46,7 @@ impl Kind {
     }
 
     /// The ports of its streams.
-    pub(super) fn ports(self) -> [u16; 2] {
+    pub fn ports(self) -> [u16; 2] {
         [7001, 7002].map(|port| port + 10 * self as u16)
     }
 
@@ -66,8 +83,21 @@ impl Kind {
                     "acls": [self.acl("to-lport", "dst", ingress), self.acl("from-lport", "src", egress)],
                 },
             }),
+            Self::ServiceLink => {
+                let services = |ingress: bool, closed: &[u16]| -> Value {
+                    open(closed)
+                        .into_iter()
+                        .map(|port| format!("{NAMESPACE}/{}", service(ingress, port)))
+                        .collect()
+                };
+                let link = json!({ "sharedServices": services(false, egress), "exportTo": { "namespaces": [NAMESPACE] } });
+                json!({
+                    "apiVersion": "kubeovn.io/v1", "kind": "Vpc",
+                    "spec": { "serviceLink": link, "exportedServices": services(true, ingress) },
+                })
+            }
         };
-        object["metadata"]["name"] = self.name().into();
+        object["metadata"]["name"] = self.vpc().map_or(self.name(), Into::into).into();
         object
     }
 
@@ -81,6 +111,11 @@ impl Kind {
         );
         json!({ "direction": direction, "priority": 0, "match": matching, "action": "drop" })
     }
+}
+
+/// The name of the Service by which a stream crosses the link.
+pub(super) fn service(ingress: bool, port: u16) -> String {
+    format!("{}-{port}", if ingress { "exported" } else { "shared" })
 }
 
 fn never_empty(ports: &[u16]) -> impl Iterator<Item = u16> {

@@ -1,0 +1,114 @@
+//! A TCP connection and a UDP flow. One thread drives any number of them.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::Result;
+use lab::progress::scaled;
+
+use super::table::Opening;
+use super::{Place, Socket};
+use crate::servers::eventually;
+
+/// The bytes of one protocol.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Counts {
+    /// What the client tried to send.
+    pub(crate) sent: usize,
+    /// What reached the server.
+    pub(crate) arrived: usize,
+    /// What returned to the client.
+    pub(crate) echoed: usize,
+}
+
+/// A client's socket and the server's.
+struct Ends {
+    client: Socket,
+    server: Socket,
+}
+
+impl Ends {
+    fn send(&self, bytes: usize, counts: &mut Counts) -> Result<()> {
+        counts.sent += bytes;
+        self.client.send(bytes).map(drop)
+    }
+
+    fn receive(&self, counts: &mut Counts) -> Result<()> {
+        counts.arrived += self.server.receive(true)?;
+        counts.echoed += self.client.receive(false)?;
+        Ok(())
+    }
+}
+
+/// Where a client sends to, and where the server listens.
+struct Route {
+    client: Place,
+    to: SocketAddr,
+    server: Place,
+    listen: SocketAddr,
+}
+
+impl Route {
+    /// Each attempt has a listener of its own, so that it cannot accept an earlier one's connection.
+    fn connect(&self) -> Result<Ends> {
+        eventually(&format!("a connection to {}", self.to), || {
+            let listener = self.server.open(Opening::TcpListener, self.listen)?;
+            let client =
+                self.client.open(Opening::TcpClient(scaled(Duration::from_millis(2500))), self.to)?;
+            Ok(Ends { client, server: listener.accept()? })
+        })
+    }
+}
+
+/// Both protocols to one address and port.
+pub(crate) struct Streams {
+    route: Route,
+    tcp_ends: Ends,
+    udp_ends: Ends,
+    /// Since the last reset.
+    pub(crate) tcp: Counts,
+    /// Since the last reset.
+    pub(crate) udp: Counts,
+}
+
+impl Streams {
+    /// Waits until the client reaches a server at `listen` by connecting to `to`.
+    pub(crate) fn open(client: &Place, to: SocketAddr, server: &Place, listen: SocketAddr) -> Result<Self> {
+        let route = Route { client: client.clone(), to, server: server.clone(), listen };
+        let tcp_ends = route.connect()?;
+        let udp_ends = Ends {
+            client: client.open(Opening::UdpClient, to)?,
+            server: server.open(Opening::UdpServer, listen)?,
+        };
+
+        Ok(Self { route, tcp_ends, udp_ends, tcp: Counts::default(), udp: Counts::default() })
+    }
+
+    /// Replaces a TCP connection that was blocked, since its next retransmission may be a minute away.
+    pub(crate) fn reconnect(&mut self) -> Result<()> {
+        self.tcp_ends = self.route.connect()?;
+        Ok(())
+    }
+
+    /// Sets all counts to 0.
+    pub(crate) fn reset_counts(&mut self) {
+        self.tcp = Counts::default();
+        self.udp = Counts::default();
+    }
+
+    /// Writes to the connection.
+    pub(crate) fn send_tcp(&mut self, bytes: usize) -> Result<()> {
+        self.tcp_ends.send(bytes, &mut self.tcp)
+    }
+
+    /// Sends one datagram.
+    pub(crate) fn send_udp(&mut self, bytes: usize) -> Result<()> {
+        self.udp_ends.send(bytes, &mut self.udp)
+    }
+
+    /// Echoes what has reached the server, and counts what has returned to the client.
+    pub(crate) fn receive(&mut self) -> Result<()> {
+        self.tcp_ends.receive(&mut self.tcp)?;
+        self.udp_ends.receive(&mut self.udp)
+    }
+}

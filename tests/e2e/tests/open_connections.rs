@@ -1,0 +1,60 @@
+//! Edits of every kind of rule under open TCP and UDP streams. What an edit forbids stops, and the rest goes on.
+
+use anyhow::{Context, Result, ensure};
+use e2e::cluster::Cluster;
+use e2e::open_connections::{INTERVAL, Kind, Path, Stage, with_stage};
+use e2e::{apply, cluster_test, settings};
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+
+#[apply(cluster_test)]
+fn every_kind_of_rule_ends_what_it_forbids(cluster: &Cluster) -> Result<()> {
+    // Another test that runs meanwhile deletes the Subnet of all links.
+    let kinds: Vec<Kind> = Kind::ALL.into_iter().filter(|kind| *kind != Kind::ServiceLink).collect();
+
+    with_stage(cluster, &kinds, |stage| {
+        // Other tests' pods cause losses, so those are not counted here.
+        stage.edit(stage.paths().filter(|path| path.port == path.kind.ports()[0]).collect())?;
+        stage.expect_rules()
+    })
+}
+
+#[apply(cluster_test)]
+fn random_edits_change_only_what_they_name(cluster: &Cluster) -> Result<()> {
+    let seed = settings::number("WEIR_EDITS_SEED", 1)?;
+    let steps = settings::number("WEIR_EDITS", 10)?;
+    let mut random = StdRng::seed_from_u64(seed as u64);
+
+    with_stage(cluster, &Kind::ALL, |stage| {
+        stage.expect_lossless_edits(&mut random, steps).context(format!("WEIR_EDITS_SEED={seed}"))?;
+        notices_planted_faults(stage)
+    })?;
+    cluster.kubectl(&["delete", "subnet", crds::service_link::SUBNET]).map(drop)
+}
+
+/// Adds ACLs by hand: one that briefly drops allowed packets, and one that spares forbidden connections.
+fn notices_planted_faults(stage: &mut Stage<'_>) -> Result<()> {
+    let cluster = stage.cluster;
+    let switch = Kind::NetworkPolicy.name();
+    let nbctl = |command: &str, rest: &[&str]| {
+        let start = ["ovn-nbctl", "--wait=hv", "--type=switch", command, &switch, "to-lport", "32000"];
+        cluster.in_central(&[&start, rest].concat()).map(drop)
+    };
+    let [forbidden, allowed] =
+        Kind::NetworkPolicy.ports().map(|port| Path { kind: Kind::NetworkPolicy, ingress: true, port });
+    stage.edit([forbidden].into())?;
+    stage.expect_rules()?;
+
+    let lossy = stage.hold_during(|| {
+        nbctl("acl-add", &["udp", "drop"])?;
+        // This is the length of the outage.
+        std::thread::sleep(5 * INTERVAL);
+        nbctl("acl-del", &["udp"])
+    })?;
+    ensure!(lossy.contains(&allowed), "a planted outage went unnoticed");
+
+    nbctl("acl-add", &["udp", "allow-related"])?;
+    let violations = stage.violations()?;
+    ensure!(violations.contains(&format!("UDP leaks on {forbidden:?}")), "a planted leak went unnoticed");
+    nbctl("acl-del", &["udp"])
+}
