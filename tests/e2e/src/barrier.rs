@@ -54,7 +54,7 @@ fn has_read(status: &Value, plural: &str, objects: &[Value]) -> bool {
 
 /// The leader's diagnostics socket.
 pub(crate) fn leader(cluster: &Cluster) -> Result<PathBuf> {
-    for on in cluster.nodes()? {
+    for on in lab::kernel::central(&cluster.lab).into_iter().chain(cluster.nodes()?) {
         // The node may be off.
         for pid in cluster.sh(&on, "pidof kube-ovn-controller").unwrap_or_default().split_whitespace() {
             let socket =
