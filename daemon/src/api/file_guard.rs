@@ -122,10 +122,8 @@ pub async fn conflist(flags: Arc<Flags>, readiness: Readiness, cancel: Cancellat
 async fn keep_conflist(flags: &Flags, cancel: CancellationToken) {
     let mut watch: Option<Folder> = None;
     loop {
-        let installed =
-            install::conflist::content(&flags.cni_conf_file, &flags.bind_socket).and_then(|content| {
-                install::conflist::install(&flags.cni_conf_dir, &flags.cni_conf_name, &content)
-            });
+        let installed = install::conflist::content(&flags.cni_conf_file, &flags.bind_socket)
+            .and_then(|content| install::chain::install(&flags.cni_conf_dir, &flags.cni_conf_name, &content));
         let retry = match installed {
             Ok(install::Outcome::Unchanged) if watch.is_some() => false,
             Ok(outcome) => {

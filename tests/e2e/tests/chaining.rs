@@ -7,7 +7,7 @@ use e2e::servers::{PORT, eventually, reachable, start};
 use e2e::workload::Namespace;
 use e2e::{apply, cluster_test};
 use lab::state::Node;
-use serde_json::json;
+use serde_json::{Value, json};
 
 const FILE: &str = "/etc/cni/net.d/00-chained.conflist";
 
@@ -78,4 +78,37 @@ fn another_plugins_configuration_and_filters_survive(cluster: &Cluster) -> Resul
     let backlog = late.source().shell(&cluster.lab, "cat /proc/sys/net/core/somaxconn")?;
     ensure!(backlog.trim() == "777", "the last plugin did not run");
     survive("a new pod")
+}
+
+#[apply(cluster_test)]
+fn a_plugin_that_adds_itself_stays(cluster: &Cluster) -> Result<()> {
+    const OWN: &str = "/etc/cni/net.d/01-kube-ovn.conflist";
+    let node = cluster.lab.node("n2")?;
+    lab::secondary::install_plugins(&cluster.lab, &["tuning"])?;
+    let read = || anyhow::Ok(cluster.sh(&node, &format!("cat {OWN}"))?.parse::<Value>()?);
+    let write =
+        |content: &Value| cluster.sh(&node, &format!("echo '{content}' >{OWN}.new; mv {OWN}.new {OWN}"));
+
+    // The daemon must write the file to restore portmap.
+    let original = read()?;
+    let tuning = json!({"type": "tuning", "sysctl": {"net.core.somaxconn": "777"}});
+    let mut edited = original.clone();
+    edited["plugins"][1] = tuning.clone();
+    write(&edited)?;
+
+    let checked = (|| {
+        let expected = json!([original["plugins"][0], original["plugins"][1], tuning]);
+        eventually("the daemon to add its own plugins", || {
+            let plugins = &read()?["plugins"];
+            ensure!(*plugins == expected, "{plugins}");
+            Ok(())
+        })?;
+
+        let namespace = Namespace::create(cluster, "self-chained")?;
+        let [pod] = start(&namespace, [("web", "n2", json!({}))])?;
+        let setting = pod.source().shell(&cluster.lab, "cat /proc/sys/net/core/somaxconn")?;
+        ensure!(setting.trim() == "777", "the added plugin did not run: somaxconn is {setting}");
+        Ok(())
+    })();
+    write(&original).and(checked)
 }

@@ -66,10 +66,13 @@ pub fn install(folder: &Path, name: &str, content: &[u8]) -> io::Result<Outcome>
 /// # Errors
 /// If the file cannot be removed; a missing one is a success.
 pub fn remove(folder: &Path, name: &str) -> io::Result<()> {
-    match std::fs::remove_file(folder.join(name)) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
+    for name in [name, &super::chain::record_name(name)] {
+        match std::fs::remove_file(folder.join(name)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
     }
+    Ok(())
 }
 
 #[cfg(test)]

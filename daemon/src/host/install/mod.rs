@@ -4,6 +4,7 @@
 //! and sysctls. The daemon installs the [`conflist`] once it can serve, which makes the node Ready.
 
 mod atomic;
+pub(crate) mod chain;
 pub mod conflist;
 mod plugins;
 mod sysctl;
