@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use crds::keys;
 
-use super::HostFirewall;
+use super::{HostFirewall, distribution};
 use crate::host::netlink::{Netlink, Result};
 use crate::kube::services::ProxyWatches;
 use crate::node::IPVS_LINK;
@@ -33,6 +33,7 @@ impl LocalAddresses {
             let set = match Some(address.index) {
                 link if link == ipvs => &mut all.ipvs,
                 link if link == dns_cache => &mut all.dns_caches,
+                _ if address.net.addr() == distribution::TALOS_RESOLVER => &mut all.dns_caches,
                 _ => &mut all.own,
             };
             set.insert(address.net.addr());
@@ -47,6 +48,7 @@ pub(super) struct Exemptions {
     /// EndpointSlice, and the daemon may need the port to learn of its return.
     pub(super) api_servers: BTreeSet<(Option<IpAddr>, u16)>,
     pub(super) dns_caches: BTreeSet<IpAddr>,
+    pub(super) of_distribution: &'static [distribution::Port],
     /// The ports of the Services whose addresses IPVS has made local.
     pub(super) ipvs_services: BTreeSet<Target>,
     /// The hostNetwork pods on this node behind NodePorts and external addresses.
@@ -62,6 +64,7 @@ impl Exemptions {
             configured_api_server(&variable("KUBERNETES_SERVICE_HOST"), &variable("KUBERNETES_SERVICE_PORT"));
         self.api_servers.extend(configured);
         self.dns_caches = local.dns_caches.iter().chain(&firewall.dns_caches).copied().collect();
+        self.of_distribution = distribution::ports(distribution::NODE_ROOT.as_ref());
         self.ipvs_services = ipvs_services(&firewall.services, local);
         self.read_endpoints(&firewall.services, &firewall.context.node, local);
         self.nodes.clear();

@@ -1,6 +1,7 @@
 //! Enforces the HostFirewalls that select this node, and reports what they deny.
 
 mod audit;
+mod distribution;
 mod exemptions;
 mod rules;
 mod seen;

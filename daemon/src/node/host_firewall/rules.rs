@@ -89,6 +89,8 @@ fn allowed(firewalls: &[&HostFirewallSpec], exemptions: &Exemptions) -> Vec<Stri
         for (address, port) in &exemptions.api_servers {
             matches.push(format!("{}tcp dport {port} ", address.map(to).unwrap_or_default()));
         }
+        let of_distribution = exemptions.of_distribution.iter();
+        matches.extend(of_distribution.map(|(protocol, port)| format!("{protocol} dport {port} ")));
         matches.extend(
             exemptions.dns_caches.iter().map(|ip| to(*ip) + "meta l4proto { tcp, udp } th dport 53 "),
         );

@@ -2,6 +2,7 @@
 
 mod everyday;
 mod keepalived;
+mod talos;
 
 use anyhow::{Result, ensure};
 use e2e::cluster::Cluster;
