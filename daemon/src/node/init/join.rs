@@ -57,7 +57,11 @@ impl Initialiser {
         let host = &self.inputs.host.netlink;
         let error = host_error("ovn0");
         let link = host.link(OVN0).await.map_err(&error)?.ok_or_else(|| {
-            StepError::new("ovn0", "ovs-vswitchd has not created ovn0 yet", "is ovs-vswitchd running?")
+            let remedy = match userspace {
+                true => "is ovs-vswitchd running?",
+                false => "run `weir env-check`: the kernel may lack the module openvswitch",
+            };
+            StepError::new("ovn0", "ovs-vswitchd has not created ovn0 yet", remedy)
         })?;
         if link.mac != Some(join.mac) {
             host.set_mac(link.index, join.mac).await.map_err(&error)?;

@@ -209,7 +209,10 @@ fn kernel(facts: &Facts, flags: &Flags) -> Vec<Finding> {
                     "modules",
                     severity,
                     format!("the kernel has no module {module}, which is needed for {what}"),
-                    format!("install and load it (modprobe {module}), or use the userspace datapath"),
+                    format!(
+                        "install and load it (modprobe {module}), or use the userspace datapath (chart value \
+                         networking.datapath=netdev)"
+                    ),
                 ));
             }
         }
@@ -235,7 +238,7 @@ fn kernel(facts: &Facts, flags: &Flags) -> Vec<Finding> {
                 "modules",
                 Severity::Fatal,
                 format!("the kernel has no module {module}, which the gateway's rules need"),
-                format!("install and load it (modprobe {module})"),
+                format!("install and load it (modprobe {module}); RHEL 10 has it in kernel-modules-extra"),
             ));
         }
     }

@@ -11,8 +11,9 @@ use crate::ovs::{Ovs, View};
 
 /// How long OVS and ovn-controller may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
+const DATAPATH_MODULE: &str = "openvswitch";
 const MODULES: [&str; 9] = [
-    "openvswitch",
+    DATAPATH_MODULE,
     "geneve",
     "vxlan",
     "sch_htb",
@@ -55,11 +56,17 @@ pub async fn gather(
         None => None,
     };
     let sysctls = host.namespace.run_async(read_sysctls).await.unwrap_or_default();
+
+    let mut modules = modules(Path::new("/"));
+    if view.is_connected() && !view.is_userspace() && !modules.contains_key(DATAPATH_MODULE) {
+        modules.extend(has_kernel_datapath().await.map(|has| (DATAPATH_MODULE.to_owned(), has)));
+    }
+
     Facts {
         configurations: read_configurations(configurations),
         switch: (connected && view.is_connected()).then(|| describe(&view)),
         ovn_controller: crate::node::daemons::ovn_controller_version().await,
-        modules: modules(Path::new("/")),
+        modules,
         ipv6: Path::new("/proc/net/if_inet6").exists(),
         sysctls,
         missing_programs: missing_programs(),
@@ -127,6 +134,16 @@ pub(super) fn modules(root: &Path) -> BTreeMap<String, bool> {
             known.then(|| ((*module).to_owned(), at_work || listed))
         })
         .collect()
+}
+
+/// Asks the kernel itself, since a node that is a container often has no module lists.
+async fn has_kernel_datapath() -> Option<bool> {
+    let mut genl = tokio::process::Command::new("genl");
+    genl.args(["ctrl", "get", "name", "ovs_datapath"]).env("LC_ALL", "C").kill_on_drop(true);
+    let output = tokio::time::timeout(TIMEOUT, genl.output()).await.ok()?.ok()?;
+
+    let is_unknown_family = String::from_utf8_lossy(&output.stderr).contains("No such file");
+    (output.status.success() || is_unknown_family).then_some(!is_unknown_family)
 }
 
 fn missing_programs() -> Vec<String> {
