@@ -60,15 +60,15 @@ fn script(context: &NodeContext, view: &View) -> String {
     for (ip, ipv6) in [("ip", false), ("ip6", true)] {
         let set = Vec::from_iter(nodes.iter().filter(|node| node.is_ipv6() == ipv6).map(IpAddr::to_string));
         if !set.is_empty() {
-            admitted += &format!(
-                "udp dport {port} {ip} saddr {{ {} }} fib saddr . iif oif exists accept\n",
-                set.join(", ")
-            );
+            admitted += &format!("udp dport {port} {ip} saddr {{ {} }} accept\n", set.join(", "));
         }
     }
     // The port listens on every address of a node, so nothing is forwarded to it: that could get this node's source.
+    // Older kernels allow the reverse-path check only before routing.
     format!(
         "table inet {TABLE}\ndelete table inet {TABLE}\ntable inet {TABLE} {{\n\
+         chain prerouting {{\ntype filter hook prerouting priority filter\n\
+         udp dport {port} iif != lo fib saddr . iif oif missing drop\n}}\n\
          chain input {{\ntype filter hook input priority filter\n{admitted}udp dport {port} drop\n}}\n\
          chain forward {{\ntype filter hook forward priority filter\nudp dport {port} drop\n}}\n}}\n"
     )

@@ -71,7 +71,28 @@ pub(super) async fn gather(
     all.extend(own.map(|address| Protected::new(Role::Own, address.net.addr())));
     let defaults =
         host.routes().await?.into_iter().filter(|route| route.table == MAIN_TABLE && route.is_default());
-    all.extend(defaults.filter_map(|route| route.gateway).map(|ip| Protected::new(Role::Gateway, ip)));
+    all.extend(defaults.flat_map(gateways).map(|ip| Protected::new(Role::Gateway, ip)));
     all.retain(|address| unusable(address.ip.into()).is_none());
     Ok(all)
+}
+
+/// A route with several next hops has no `gateway` of its own.
+fn gateways(route: netlink::Route) -> impl Iterator<Item = IpAddr> {
+    route.gateway.into_iter().chain(route.multipath.into_iter().filter_map(|(gateway, ..)| gateway))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_next_hop_is_a_gateway() {
+        let hops: [IpAddr; 2] = [[192, 0, 2, 1].into(), [198, 51, 100, 1].into()];
+        let single = netlink::Route::default_via(hops[0]);
+        let multipath = hops.iter().map(|hop| (Some(*hop), 2, 0)).collect();
+        let balanced = netlink::Route { gateway: None, multipath, ..single.clone() };
+
+        assert_eq!(Vec::from_iter(gateways(single)), hops[..1]);
+        assert_eq!(Vec::from_iter(gateways(balanced)), hops);
+    }
 }

@@ -20,6 +20,9 @@ use crate::ovs::{View, plan};
 
 /// The key prefix; the PCI address follows.
 const KEY: &str = "weir-vf-";
+/// How often, and at which interval, a driver is asked to take a MAC.
+const MAC_ATTEMPTS: u32 = 20;
+const MAC_PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
 /// The plugins that hand over an Ethernet device by its PCI address.
 const PLUGINS: [&str; 2] = ["sriov", "host-device"];
 
@@ -158,7 +161,8 @@ fn records(view: &View) -> Vec<(String, Record)> {
         .collect()
 }
 
-/// Gives an interface a MAC. Some drivers take the one that the physical function imposes only when they are reset.
+/// Gives an interface a MAC. Some drivers take the one that the physical function imposes only when they are reset,
+/// and some, such as iavf, a moment later.
 async fn set_link_mac(netlink: &Netlink, name: &str, mac: Mac) -> Result<(), PlugError> {
     let Some(link) = netlink.link(name).await.map_err(failed)?.filter(|link| link.mac != Some(mac)) else {
         return Ok(());
@@ -169,8 +173,15 @@ async fn set_link_mac(netlink: &Netlink, name: &str, mac: Mac) -> Result<(), Plu
     if link.up {
         netlink.set_up(link.index).await.map_err(failed)?;
     }
-    let has_mac = netlink.require_link(name).await.map_err(failed)?.mac == Some(mac);
-    if has_mac { Ok(()) } else { Err(failed(refusal)) }
+
+    for _ in 0..MAC_ATTEMPTS {
+        let has_mac = netlink.require_link(name).await.map_err(failed)?.mac == Some(mac);
+        if has_mac || netlink.set_mac(link.index, mac).await.is_ok() {
+            return Ok(());
+        }
+        tokio::time::sleep(MAC_PAUSE).await;
+    }
+    Err(failed(refusal))
 }
 
 impl Plugger {

@@ -22,7 +22,7 @@ use crate::ovs::{View, plan};
 /// The type of the OVS interface.
 pub(super) const KIND: &str = "dpdkvhostuserclient";
 const PATH_OPTION: &str = "vhost-server-path";
-/// The volume that KubeVirt's pods have for these sockets.
+/// The volume of Kube-OVN's convention for VMs. KubeVirt itself does not create it.
 const KUBEVIRT_VOLUME: &str = "vhostuser-sockets";
 /// The longest path of a Unix socket.
 const MAX_PATH: usize = 107;
