@@ -12,11 +12,14 @@ struct Arguments {
     flags: Flags,
     #[command(flatten)]
     options: Options,
+    /// For ovs-ovn, after ovs-vswitchd has ended: return this address from the tunnel bridge to its NIC, and exit.
+    #[arg(long, value_name = "IP", hide = true)]
+    release_tunnel_nic: Option<std::net::IpAddr>,
 }
 
 fn main() -> ExitCode {
     daemon::host::sys::bound_heap();
-    let Arguments { flags, options } = Arguments::parse();
+    let Arguments { flags, options, release_tunnel_nic } = Arguments::parse();
     daemon::telemetry::logs::start_with(&flags, &options);
     runtime::process::raise_file_limit();
     let check = flags.check;
@@ -32,7 +35,9 @@ fn main() -> ExitCode {
             .build()
             .map_err(anyhow::Error::from)
             .and_then(|runtime| {
-                if check {
+                if let Some(address) = release_tunnel_nic {
+                    runtime.block_on(daemon::run::release_tunnel_nic(flags, address))
+                } else if check {
                     runtime.block_on(daemon::run::check(flags))
                 } else {
                     runtime.block_on(daemon::run::run_with_options(flags, options))

@@ -8,6 +8,7 @@
 #   OVN_NODE_CERTIFICATES   true: instead with the certificate that kube-ovn-daemon obtains
 #   OVS_DATAPATH_TYPE   system (the kernel's) or netdev (userspace)
 #   TUNNEL_TYPE         geneve, vxlan or stt (removed in OVN 25.09)
+#   NODE_IP, TUNNEL_INTERFACE   with netdev: the node's address and the daemon's --iface; see shared-nic.sh
 #   DPDK                true: starts DPDK, with DPDK_CONFIG and DPDK_TUNNEL_BRIDGE; see dpdk.sh
 #   HW_OFFLOAD          true or false: sets other_config:hw-offload; unset leaves it alone
 #   OVN_WAIT_BEFORE_CLEAR   milliseconds that restored flows serve while ovn-controller computes its own
@@ -17,6 +18,7 @@ cd "$(dirname "$0")"
 . ./bridges.sh
 . ./dpdk.sh
 . ./flows.sh
+. ./shared-nic.sh
 . ./southbound.sh
 . ./watchdog.sh
 
@@ -69,6 +71,7 @@ set_up() {
     esac
     forget_dpdk_settings
     [ "${DPDK:-}" != true ] || configure_dpdk
+    accept_offloaded_packets
     links=/sys/class/net
     free_nics
     # Create br-int here: ovn-controller would wait for an encapsulation address, and the daemon adds ovn0
@@ -125,6 +128,7 @@ stop() {
     hold_neighbours || true
     save_flows || say "the flows of br-int could not be saved: after a restart pods wait for ovn-controller"
     end "$ovs_rundir/ovs-vswitchd.pid"
+    release_shared_nic
     end "$ovs_rundir/ovsdb-server.pid"
 }
 
@@ -133,7 +137,7 @@ files=$(ulimit -H -n)
 ulimit -S -n $((files < 1048576 ? files : 1048576))
 
 if [ "$datapath" = system ]; then
-    modprobe -q openvswitch || say "no kernel module openvswitch: bridges will not come up, use OVS_DATAPATH_TYPE=netdev"
+    modprobe -q openvswitch || say "no kernel module openvswitch: load it on the node, or set the chart value networking.datapath=netdev"
 fi
 
 rm -f "$ovs_rundir"/ovsdb-server.*.ctl "$ovs_rundir"/ovs-vswitchd.*.ctl "$ovn_rundir"/ovn-controller.*.ctl "$ovs_rundir/db.sock"

@@ -5,6 +5,9 @@
 pub mod cleanup;
 pub mod preflight;
 mod services;
+mod tunnel_nic;
+
+pub use tunnel_nic::release_tunnel_nic;
 
 use std::io::Write as _;
 use std::sync::Arc;

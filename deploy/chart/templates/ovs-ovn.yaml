@@ -69,6 +69,11 @@ spec:
             - {name: DPDK, value: "true"}
             - {name: DPDK_CONFIG, value: {{ join "\n" (or $.Values.dpdk.config list) | quote }}}
             - {name: DPDK_TUNNEL_BRIDGE, value: {{ or (trim $.Values.networking.tunnelBridge) "br-phy" | quote }}}
+            {{- else if eq (include "weir.keyword" $.Values.networking.datapath) "netdev" }}
+            - {name: NODE_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
+            {{- with trim $.Values.networking.tunnelInterface }}
+            - {name: TUNNEL_INTERFACE, value: {{ quote . }}}
+            {{- end }}
             {{- end }}
             {{- include "weir.nodeCertificatesEnv" $ | nindent 12 }}
             {{- range $.Values.ovs.extraEnv }}

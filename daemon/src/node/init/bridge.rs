@@ -48,12 +48,8 @@ impl Initialiser {
             }
             (Some(journal), NicSelector::OwnerOf(_)) => Some(journal.nic.clone()),
             (None, NicSelector::OwnerOf(_)) => {
-                return Err(StepError::new(
-                    "tunnel",
-                    "the userspace datapath needs a NIC of its own for tunnels",
-                    "set --iface to a NIC that does not carry the node's own address, or create bridge \
-                     br-phy yourself",
-                ));
+                let owner = tunnel::find_link(&host, selector).filter(|link| !tunnel::is_loopback(link));
+                owner.map(|link| link.name.clone())
             }
         };
         let nic_name = nic_name.ok_or_else(|| no_link(selector))?;

@@ -171,6 +171,12 @@ impl Initialiser {
             status.missing.insert(missing.step, missing);
         };
         let view = self.inputs.ovs.view();
+        let node = self.own_node();
+        let is_own = |ip| node.as_ref().is_some_and(|node| node.internal_ips.contains(&ip));
+        if let Err(missing) = self.mover.tunnel_stand_in(&view, is_own).await {
+            miss(missing);
+        }
+
         if !view.is_connected() {
             miss(StepError::new(
                 "ovs",
@@ -179,7 +185,6 @@ impl Initialiser {
             ));
             return status;
         }
-        let node = self.own_node();
         if let Err(missing) = self.chassis(&view, node.as_deref()).await {
             let cloned = missing.step == CLONED;
             miss(missing);

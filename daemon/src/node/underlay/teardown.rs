@@ -238,11 +238,21 @@ impl Underlay {
             nic = self.renamed(view, &desired.bridge(), &journal).await?;
         }
         let Some(nic) = nic.filter(|_| dead) else { return Ok(()) };
+        self.stand_in(&nic, bridge, &journal).await
+    }
+
+    /// Gives a NIC the addresses and routes of its bridge, which passes no traffic.
+    pub(super) async fn stand_in(
+        &self,
+        nic: &Link,
+        bridge: Option<Link>,
+        journal: &Journal,
+    ) -> Result<(), StepError> {
         let load = self.load(nic.index).await?;
         if !journal.is_of_before(&load, boot_id()) && !journal.load.beyond(&load).is_empty() {
             tracing::warn!(nic = nic.name, "OVS is down; moving node IPs back to the NIC");
-            self.restore_settings(&journal, &nic.name).await?;
-            self.place(&nic, &journal.load, Placed::AsItWas).await?;
+            self.restore_settings(journal, &nic.name).await?;
+            self.place(nic, &journal.load, Placed::AsItWas).await?;
         }
         // The dead bridge's routes would take precedence.
         if let Some(bridge) = bridge {

@@ -5,6 +5,7 @@
 //! versions journalled it in the bridge's row ([`LegacyJournal`]).
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use super::journal::Journal;
 use super::legacy_journal::{KEYS, LegacyJournal};
@@ -95,6 +96,31 @@ impl Underlay {
             self.record(RECORD, &journal).await?;
         }
         Ok(())
+    }
+
+    /// Returns the addresses to the tunnel NIC while ovs-vswitchd is down, if `is_needed` holds for one of them. A node
+    /// that reaches the API server through that NIC could otherwise never start the next pod of `ovs-ovn`.
+    ///
+    /// It uses the last view, and writes nothing to the database. [`Self::tunnel_in`] moves the addresses again.
+    pub(crate) async fn tunnel_stand_in(
+        &self,
+        view: &View,
+        is_needed: impl Fn(IpAddr) -> bool,
+    ) -> Result<(), StepError> {
+        let Some(journal) = Journal::read_at(view, RECORD)? else { return Ok(()) };
+        if !journal.load.addresses.iter().any(|address| is_needed(address.net().addr())) {
+            return Ok(());
+        }
+
+        let holder = view.port(&journal.nic).and_then(|port| view.bridge_of_port(&port.uuid));
+        let Some(bridge) = holder.and_then(|bridge| bridge.str("name")) else { return Ok(()) };
+        let bridge = self.link(bridge).await?;
+
+        let is_dead = !bridge.as_ref().is_some_and(|bridge| bridge.running);
+        match self.link(&journal.nic).await? {
+            Some(nic) if is_dead => self.stand_in(&nic, bridge, &journal).await,
+            _ => Ok(()),
+        }
     }
 
     /// Restores the NIC and removes the bridge.
