@@ -163,7 +163,10 @@ fn summarize(cluster: &Cluster, recipient: &Recipient, subject: &Subject) -> Res
     describe(&object, &mut lines);
     lines.extend(metadata.generated_for().map(|(kind, name)| ("Owner", format!("{kind} {name}"))));
     if let Some(vip) = metadata.annotation(keys::LOAD_BALANCER_VIP) {
-        load_balancer(cluster, vip, &mut lines)?;
+        // A second family from another pool has a Vip of its own.
+        for suffix in ["", "-ipv4", "-ipv6"] {
+            load_balancer(cluster, &format!("{vip}{suffix}"), &mut lines)?;
+        }
     }
     service_link(cluster, &object, &metadata, &mut lines)?;
     match &pod {

@@ -77,6 +77,7 @@ pub(super) fn convert(objects: &Objects, known: &[IpNet]) -> Result<(Vec<Value>,
             new.push((json!({"apiVersion": crds::API_VERSION, "kind": "IPPool", "metadata": {"name": own}, "spec": spec}), ranges));
         }
     }
+    check_nodes(objects, &mut findings);
     check_services(objects, &old, &mut new, &mut findings);
     let subnets = subnets.iter().filter(|subnet| subnet.existing.is_none()).map(Network::manifest);
     Ok((subnets.chain(new.into_iter().map(|(pool, _)| pool)).collect(), findings))
@@ -131,6 +132,18 @@ fn subnets<'a>(
     Ok(subnets)
 }
 
+/// With `--ignore-exclude-lb`, MetalLB announces from nodes that Weir leaves out.
+fn check_nodes(objects: &Objects, findings: &mut Findings) {
+    const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
+
+    let mut nodes = objects.of_kind("Node").peekable();
+    if nodes.peek().is_some() && nodes.all(|node| node["metadata"]["labels"][EXCLUDED].is_string()) {
+        findings.problems.push(format!(
+            "every node has the label {EXCLUDED}, so none would announce; remove it from those that should"
+        ));
+    }
+}
+
 /// Also lets namespaces share the addresses of a pool in which they already do.
 fn check_services(objects: &Objects, old: &[Pool], new: &mut [Pool], findings: &mut Findings) {
     let is_restricted = |namespace: &str| {
@@ -150,7 +163,8 @@ fn check_services(objects: &Objects, old: &[Pool], new: &mut [Pool], findings: &
                 .push(format!("Service {namespace}/{} would lose its address: {text}", name(service)))
         };
         if !["", keys::LOAD_BALANCER_CLASS].contains(&field(service, "/spec/loadBalancerClass")) {
-            report("Weir ignores its loadBalancerClass; recreate it without one");
+            let class = keys::LOAD_BALANCER_CLASS;
+            report(&format!("Weir ignores its loadBalancerClass; recreate it with the class {class}"));
         }
         let Some((pool, _)) = new.iter_mut().find(|(_, ranges)| ips.iter().all(|ip| has(ranges, ip))) else {
             report(

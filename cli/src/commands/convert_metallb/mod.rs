@@ -22,7 +22,7 @@ const KINDS: &str = "ipaddresspools.metallb.io,l2advertisements.metallb.io,bgpad
 /// Options of `convert-metallb`.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "This changes nothing. Stop MetalLB's controller, apply the output, and then remove its speakers."
+    after_help = "This changes nothing. Once it succeeds, stop MetalLB's controller, apply the output, and remove its speakers."
 )]
 pub(crate) struct Options {
     /// The networks that the pools are in [default: those of a node's interfaces, or else a /24 or /112 around each range]

@@ -45,6 +45,10 @@ fn announcements(pool: &Value, objects: &Objects, spec: &mut Value, findings: &m
             modes.insert(mode);
             nodes.push(list(&fields["nodeSelectors"]));
             interfaces.extend(list(&fields["interfaces"]));
+            if !list(&fields["preferredNodeSelectors"]).is_empty() {
+                let subject = format!("preferredNodeSelectors of {kind} {}", name(advertisement));
+                findings.warnings.push(format!("{subject} is not converted; any of its nodes may announce"));
+            }
             let lists = ["communities", "peers", "serviceSelectors"]
                 .into_iter()
                 .filter(|key| !list(&fields[key]).is_empty());
@@ -95,7 +99,10 @@ fn allocation(pool: &Value, objects: &Objects, settings: &mut Value, findings: &
         findings.warnings.push("serviceSelectors is not converted; new Services must name the pool".into());
     }
     if rules["priority"].as_u64().is_some_and(|priority| priority > 0) {
-        findings.warnings.push("priority is not converted; Weir uses the oldest pool first".into());
+        findings.warnings.push(
+            "priority is not converted; Weir prefers the pools that list a namespace, and then the oldest"
+                .into(),
+        );
     }
     let names = list(&rules["namespaces"]);
     let selectors = list(&rules["namespaceSelectors"]);

@@ -78,3 +78,19 @@ fn what_would_break_is_a_problem(#[case] kind: &str, #[case] spec: Value, #[case
     ]);
     assert!(problems.contains(words), "{problems}");
 }
+
+#[test]
+fn a_choice_of_nodes_that_weir_lacks_is_reported() {
+    let excluded = json!({"node.kubernetes.io/exclude-from-external-load-balancers": ""});
+    let mut objects = vec![
+        object("IPAddressPool", "lan", json!({"addresses": ["192.0.2.240/30"]})),
+        object("L2Advertisement", "all", json!({"preferredNodeSelectors": [{"weight": 1}]})),
+        json!({"kind": "Node", "metadata": {"name": "n1", "labels": excluded}}),
+    ];
+    assert!(convert(objects.clone()).1.contains("none would announce"));
+
+    objects.push(object("Node", "n2", json!({})));
+    let (_, findings) = conversion::convert(&Objects(objects), &["192.0.2.11/24".parse().unwrap()]).unwrap();
+    assert_eq!(findings.problems, [""; 0]);
+    assert!(findings.warnings.concat().contains("preferredNodeSelectors of L2Advertisement all"));
+}

@@ -188,6 +188,9 @@ impl<'a> Service<'a> {
         } else if !asked.by_class && self.provider(asked).is_none() {
             pools.retain(|pool| pool.settings.is_automatic() || self.names_address_in(asked, pool));
         }
+
+        // A namespace's own pool is often an internal one.
+        pools.sort_by_key(|pool| pool.settings.namespaces().lists(&self.object.namespace) != Some(true));
         pools
     }
 

@@ -83,6 +83,22 @@ fn nothing_happens_without_a_pool_or_to_the_services_of_others() {
 }
 
 #[test]
+fn a_pool_that_lists_the_namespace_goes_before_an_older_one() {
+    let mut bench = with_pool();
+    let settings = json!({ "modes": ["layer2"], "namespaces": ["web"] });
+    create(
+        &mut bench,
+        Kind::IpPool,
+        "own",
+        json!({ "subnet": "lan", "ips": ["192.0.2.200"], "loadBalancer": settings }),
+    );
+
+    assert_eq!(expose(&mut bench, "first", json!({})).unwrap(), "192.0.2.200");
+    assert_eq!(expose(&mut bench, "second", json!({})).unwrap(), "192.0.2.240");
+    assert_quiet(&mut bench);
+}
+
+#[test]
 fn an_address_goes_to_the_next_service_when_its_own_ends() {
     let mut bench = with_pool();
     assert_eq!(
