@@ -4,6 +4,9 @@ cluster:
   - {apiGroups: [""], resources: [nodes], verbs: [list, patch]}
   - {apiGroups: [""], resources: [nodes/status], verbs: [patch]}
   - {apiGroups: [apps], resources: [daemonsets], resourceNames: [kube-ovn-cni], verbs: [list]}
+  # Deletes the gateways and DNS servers that the controller has generated, and waits for their pods.
+  - {apiGroups: [apps], resources: [deployments, statefulsets], verbs: [list, delete]}
+  - {apiGroups: [""], resources: [pods], verbs: [list]}
   # Removes finalizers.
   - {apiGroups: [kubeovn.io], resources: ["*"], verbs: [list, patch]}
 namespace:

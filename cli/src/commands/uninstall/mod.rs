@@ -3,6 +3,7 @@
 //! The workloads are stopped first and deleted last, because their templates are the source of the cleanup pods. An
 //! interrupted run can therefore be repeated.
 
+mod generated;
 mod nodes;
 mod objects;
 mod release;
@@ -61,6 +62,7 @@ async fn uninstall(connection: &Connection<'_>, options: &Options) -> Result<Exi
     // Its pods need the CNI plugin to terminate.
     installation.stop(Name { name: "kube-ovn-pinger", ..DAEMON }, options.force).await?;
     installation.stop(CONTROLLER, options.force).await?;
+    generated::delete(&installation).await?;
     installation.stop(DAEMON, options.force).await?;
     if connection.api::<DaemonSet>().get_opt(IPSEC.name).await?.is_some() {
         installation.stop(IPSEC, options.force).await?;
