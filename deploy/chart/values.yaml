@@ -5,7 +5,7 @@ image:
   # Leave it empty if the repository already ends in a tag or digest.
   tag: v0.3.0
   pullPolicy: IfNotPresent
-  # Names of Secrets in the release's namespace.
+  # Names of Secrets in the release's namespace. A gateway in another namespace needs copies of them there.
   pullSecrets: []
 
 # The API server's address for Weir's pods, so that they do not depend on kube-proxy. Its certificate
@@ -254,6 +254,9 @@ admissionPolicy:
 tenantNetworks:
   # Install the account of their DNS servers, and turn on agent.probeProxy.
   enabled: false
+  # Add a NetworkPolicy that admits queries to those servers. Set it if other policies isolate the release's namespace,
+  # as those of RKE2's CIS profile do.
+  dnsPolicy: false
 
 # Records of allowed and denied connections, for `weir flows` and audit mode.
 flows:

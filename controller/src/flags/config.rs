@@ -8,6 +8,7 @@ use super::settings::{SettingError, invalid};
 pub(super) const TYPE: &str = "OVS_DATAPATH_TYPE";
 pub(super) const MTU: &str = "OVERLAY_MTU";
 pub(super) const SAMPLE_PERCENT: &str = "WEIR_FLOW_SAMPLE_PERCENT";
+const PULL_SECRETS: &str = "WEIR_IMAGE_PULL_SECRETS";
 
 impl Flags {
     /// All of the configuration except [`Config::base`].
@@ -17,6 +18,8 @@ impl Flags {
         config.flow_based_tunnels = self.values.flow_based_tunnels;
         config.secondary = self.values.non_primary_cni_mode;
         config.provider_pools = self.values.enable_lb_svc;
+        let pull_secrets = env(PULL_SECRETS).unwrap_or_default();
+        config.pull_secrets = crds::spelling::entries(&pull_secrets).map(Into::into).collect();
         config.flows = env(crds::flows::ENABLED).is_some_and(|value| value == "true");
         if let Some(text) = env(SAMPLE_PERCENT).filter(|text| !text.is_empty()) {
             config.sample_percent = match text.trim().trim_end_matches('%').parse() {

@@ -239,6 +239,9 @@ spec:
             {{- end }}
             - {name: ENABLE_SSL, value: {{ quote .Values.tls.enabled }}}
             - {name: OVS_DATAPATH_TYPE, value: {{ if include "weir.dpdk" . }}netdev{{ else }}{{ include "weir.keyword" .Values.networking.datapath }}{{ end }}}
+            {{- with .Values.image.pullSecrets }}
+            - {name: WEIR_IMAGE_PULL_SECRETS, value: {{ include "weir.commaList" . | quote }}}
+            {{- end }}
             {{- with .Values.networking.mtu }}
             - {name: OVERLAY_MTU, value: "{{ . }}"}
             {{- end }}

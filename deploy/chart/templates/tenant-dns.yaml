@@ -30,4 +30,19 @@ subjects:
   - kind: ServiceAccount
     name: weir-tenant-dns
     namespace: {{ quote .Release.Namespace }}
+{{- if .Values.tenantNetworks.dnsPolicy }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: weir-tenant-dns
+  namespace: {{ quote .Release.Namespace }}
+spec:
+  podSelector:
+    matchLabels:
+      ovn.kubernetes.io/service-link: dns
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{protocol: UDP, port: 53}, {protocol: TCP, port: 53}]
+{{- end }}
 {{- end }}

@@ -42,6 +42,7 @@ impl<'a> Generated<'a> {
 
     /// States an object, unless someone else's has its name.
     pub(super) fn apply(&mut self, facts: &mut Facts, object: ObjectRef, mut body: Value) -> Outcome {
+        let is_workload = matches!(object.kind, Kind::Deployment | Kind::StatefulSet);
         let namespace = &object.namespace;
         if !namespace.is_empty() {
             report::found(self.view.namespace(namespace), "Namespace", namespace)?;
@@ -55,12 +56,17 @@ impl<'a> Generated<'a> {
                 return conflict(format!("{object} already exists and does not belong to this object"));
             }
             // Applying would keep the containers and hooks of Kube-OVN's pod template.
-            let workload = matches!(object.kind, Kind::Deployment | Kind::StatefulSet);
-            if workload && !existing.annotations.contains_key(keys::APPLIED_HASH) {
+            if is_workload && !existing.annotations.contains_key(keys::APPLIED_HASH) {
                 rows::kube(facts, &object, &existing.uid, Gate::Now, Fields::Absent);
                 return pending(format!("replacing Kube-OVN's {object}"));
             }
         }
+        let secrets = &self.view.config().pull_secrets;
+        if is_workload && !secrets.is_empty() {
+            let references = secrets.iter().map(|name| json!({ "name": name }));
+            body["spec"]["template"]["spec"]["imagePullSecrets"] = references.collect();
+        }
+
         let kind = Resource::of(self.owner.kind).map(|resource| resource.name);
         body["metadata"]["ownerReferences"] = json!([{
             "apiVersion": crds::API_VERSION, "kind": kind, "name": self.owner.name, "uid": self.uid, "controller": true,

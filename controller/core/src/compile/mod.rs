@@ -39,6 +39,7 @@ mod acl;
 pub(crate) mod balancer;
 pub(crate) mod bandwidth;
 mod bgp_conf;
+mod cluster_dns;
 pub(crate) mod dhcp;
 mod eip;
 pub(crate) mod gateway;

@@ -16,7 +16,7 @@ use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::links::Link;
 use crate::model::validate::summary;
-use crate::model::watched::{ConfigMap, DNS_SETTINGS, Nad, Object, Parsed, ServiceSpec, VpcDns};
+use crate::model::watched::{ConfigMap, DNS_SETTINGS, Nad, Parsed, ServiceSpec, VpcDns};
 
 /// The keys of the settings. `nad-name` repeats a part of `nad-provider`.
 const SETTINGS: [&str; 7] = [
@@ -85,9 +85,9 @@ fn generate(view: &dyn View, dns: &VpcDns, facts: &mut Facts) -> Outcome<String>
     }
     let corefile = if spec.corefile.is_empty() { "vpc-dns-corefile" } else { &spec.corefile };
     config_map(corefile)?;
-    let image = match stores.object(&ObjectRef::namespaced(Kind::Deployment, "kube-system", "coredns")) {
-        Some(Object::Workload(_, cluster)) => settings.get("coredns-image").unwrap_or(&cluster.image),
-        _ => setting("coredns-image")?,
+    let image: &str = match super::cluster_dns::image(view) {
+        Some(of_cluster) => settings.get("coredns-image").map_or(of_cluster, |image| image),
+        None => setting("coredns-image")?,
     };
     let (mut annotations, env) = match view.config().secondary {
         true => (attached(view, spec)?, json!([])),

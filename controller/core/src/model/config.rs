@@ -33,6 +33,8 @@ pub struct Config {
     pub sample_percent: Option<u8>,
     /// `--enable-stateless-pods`: traffic between pods that no rule concerns is not tracked.
     pub stateless_pods: bool,
+    /// `WEIR_IMAGE_PULL_SECRETS`: the Secrets that generated pods name, each in its own namespace.
+    pub pull_secrets: Vec<String>,
 }
 
 impl Deref for Config {

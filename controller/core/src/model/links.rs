@@ -46,6 +46,8 @@ pub(crate) enum Link {
     AttachedVip(IpAddr),
     /// A ProviderNetwork whose MTU a node reports, beside that of its overlay pods.
     KnownMtus(Arc<str>),
+    /// A Service or workload in kube-system with the [`CLUSTER_DNS_LABEL`].
+    ClusterDns,
     /// A name in OVN, where dashes and dots are the same.
     DotForm(Arc<str>),
     // The constants and functions below describe the remaining variants.
@@ -65,6 +67,9 @@ pub(crate) enum Link {
     EvpnConf(Arc<str>),
     InterconnectionNode,
 }
+
+/// The label that distributions give the cluster's DNS.
+pub(crate) const CLUSTER_DNS_LABEL: (&str, &str) = ("k8s-app", "kube-dns");
 
 /// The kinds whose [`Link::Eip`] is an OvnEip.
 pub(crate) const OVN_EIP_USERS: [Kind; 4] =
@@ -263,6 +268,10 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
         && eip.spec.r#type == "lrp"
     {
         links.push(Link::RouterIn(eip.spec.external_subnet.as_str().into()));
+    }
+    if matches!(object, Object::Service(_) | Object::Workload(..)) && &*meta.namespace == "kube-system" {
+        let (key, value) = CLUSTER_DNS_LABEL;
+        links.extend(meta.labels.get(key).filter(|found| &***found == value).map(|_| Link::ClusterDns));
     }
     if PoolSettings::may_serve_load_balancers(object) {
         links.push(load_balancer_pools());

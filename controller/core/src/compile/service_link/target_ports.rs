@@ -51,7 +51,10 @@ impl TargetPorts {
 mod tests {
     use super::*;
 
-    fn next(before: &TargetPorts, exports: &[(&str, u16)]) -> (TargetPorts, Vec<u16>) {
+    /// Each Service with its target port.
+    type Exports<'a> = &'a [(&'a str, u16)];
+
+    fn next(before: &TargetPorts, exports: Exports<'_>) -> (TargetPorts, Vec<u16>) {
         let exports = exports.iter().map(|(name, port)| (name.to_string(), [(Protocol::Tcp, *port)].into()));
         let after = before.next(exports.collect());
         let revoked = after.closed().map(|(_, port)| port).collect();
@@ -61,7 +64,7 @@ mod tests {
     #[test]
     fn a_port_is_closed_while_no_export_has_it() {
         let mut state = TargetPorts::default();
-        let steps: [(&[(&str, u16)], &[u16]); 8] = [
+        let steps: [(Exports<'_>, &[u16]); 8] = [
             (&[("web", 80), ("admin", 90), ("alias", 80)], &[]),
             (&[("web", 80), ("admin", 91)], &[]),
             (&[("web", 80)], &[90, 91]),

@@ -12,18 +12,16 @@ use crds::spec::LinkDns;
 use super::address::Served;
 use super::balancers::LinkBalancer;
 use super::{Link, settings};
+use crate::compile::cluster_dns;
 use crate::compile::generated::{self, Generated};
 use crate::compile::lookup::pods;
 use crate::compile::report::{Outcome, invalid, pending, problem};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::strings::digest;
-use crate::model::watched::{Object, Parsed, Pod, Protocol, ServiceSpec};
-use crate::stores::SYSTEM_NAMESPACE;
+use crate::model::watched::{Pod, Protocol};
 
 pub(super) const PORT: u16 = 53;
-/// The name of the cluster's DNS Service, and the value of its pods' label `k8s-app`.
-const CLUSTER_DNS: &str = "kube-dns";
 
 pub(super) fn check(view: &dyn View, dns: &LinkDns) -> Outcome {
     domain(dns)?;
@@ -42,11 +40,11 @@ fn domain(dns: &LinkDns) -> Outcome<String> {
 
 fn addresses(view: &dyn View, dns: &LinkDns) -> Outcome<Vec<IpAddr>> {
     if dns.addresses.is_empty() {
-        return match view.stores().find::<Parsed<ServiceSpec>>(SYSTEM_NAMESPACE, CLUSTER_DNS) {
+        return match cluster_dns::service(view) {
             Some(service) => Ok(service.spec.cluster_ips.to_vec()),
             None => problem(
                 "NotFound",
-                "Service kube-system/kube-dns does not exist; set serviceLink.dns.addresses",
+                "no Service in kube-system has the label k8s-app=kube-dns; set serviceLink.dns.addresses",
             ),
         };
     }
@@ -62,9 +60,12 @@ fn image<'a>(view: &'a dyn View, dns: &'a LinkDns) -> Outcome<&'a str> {
     if let Some(image) = dns.image.as_deref().map(str::trim).filter(|image| !image.is_empty()) {
         return Ok(image);
     }
-    match view.stores().object(&ObjectRef::namespaced(Kind::Deployment, SYSTEM_NAMESPACE, "coredns")) {
-        Some(Object::Workload(_, cluster)) => Ok(&cluster.image),
-        _ => problem("NotFound", "Deployment kube-system/coredns does not exist; set serviceLink.dns.image"),
+    match cluster_dns::image(view) {
+        Some(image) => Ok(image),
+        None => problem(
+            "NotFound",
+            "no CoreDNS Deployment in kube-system has the label k8s-app=kube-dns; set serviceLink.dns.image",
+        ),
     }
 }
 

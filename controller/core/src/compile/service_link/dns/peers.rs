@@ -4,17 +4,20 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::{CLUSTER_DNS, PORT};
+use super::PORT;
 use crate::compile::acl::{Addresses, Rule};
+use crate::compile::cluster_dns;
 use crate::compile::service_link::settings;
 use crate::compile::view::View;
+use crate::model::links::CLUSTER_DNS_LABEL;
 use crate::model::selector::{PodSelector, Scope};
 use crate::model::watched::{Namespace, PolicyRule, Ports, Protocol};
 use crate::stores::{SYSTEM_NAMESPACE, StoreReader};
 
 /// The protocols in which an egress rule matches the cluster's DNS pods by selector.
 pub(crate) fn protocols(stores: StoreReader<'_>, rule: &PolicyRule) -> Vec<Protocol> {
-    let labels = [("k8s-app".into(), CLUSTER_DNS.into())].into_iter().collect();
+    let (key, value) = CLUSTER_DNS_LABEL;
+    let labels = [(key.into(), value.into())].into_iter().collect();
     let selects = |selector: &PodSelector| match &selector.scope {
         Scope::Namespaces(namespaces) if selector.labels.matches(&labels) => {
             stores.named::<Namespace>(SYSTEM_NAMESPACE).is_some_and(|it| namespaces.matches(&it.meta.labels))
@@ -45,10 +48,10 @@ pub(crate) fn addresses(view: &dyn View, vpc: &str) -> Vec<IpAddr> {
     let Some(link) = settings::of(view, vpc).and_then(|(_, fields)| fields.service_link) else {
         return Vec::new();
     };
-    let is_shared = link
-        .shared_services
-        .iter()
-        .any(|it| settings::reference(it) == Some((SYSTEM_NAMESPACE, CLUSTER_DNS)));
+    let is_cluster_dns = |(namespace, name): (&str, &str)| {
+        namespace == SYSTEM_NAMESPACE && cluster_dns::service(view).is_some_and(|dns| *dns.meta.name == *name)
+    };
+    let is_shared = link.shared_services.iter().filter_map(|it| settings::reference(it)).any(is_cluster_dns);
     let dns = link.dns.or(is_shared.then(Default::default));
     dns.and_then(|dns| super::addresses(view, &dns).ok()).unwrap_or_default()
 }

@@ -106,6 +106,36 @@ fn a_malformed_dns_address_leaves_the_server_reachable() {
     assert_quiet(&mut bench);
 }
 
+#[test]
+fn the_dns_server_follows_the_labelled_coredns() {
+    let (mut bench, main) = linked();
+    change(&mut bench, &main, json!({ "dns": true }));
+    bench.pass(10_000);
+    assert_linked(&bench, &main, "no Service in kube-system has the label");
+
+    let labelled = |spec| json!({ "metadata": { "labels": { "k8s-app": "kube-dns" } }, "spec": spec });
+    let objects = [
+        (Kind::Service, "kube-dns-upstream", json!({ "clusterIPs": ["10.96.0.99"] })),
+        (Kind::Service, "rke2-coredns-rke2-coredns", json!({ "clusterIPs": ["10.96.0.53"] })),
+        (
+            Kind::Deployment,
+            "rke2-coredns-rke2-coredns",
+            json!({ "template": { "spec": { "containers": [{ "image": "hardened-coredns" }] } } }),
+        ),
+    ];
+    for (kind, name, spec) in objects {
+        bench.api.create(&ObjectRef::namespaced(kind, "kube-system", name), labelled(spec)).unwrap();
+        bench.pass(10_000);
+    }
+
+    let rows = all_rows(&bench);
+    assert!(rows.contains("10.96.0.53:53") && !rows.contains("10.96.0.99:53"), "{rows}");
+    let server = bench.api.names(Kind::Deployment).into_iter().find(|it| it.name.starts_with("weir-dns-"));
+    let server = bench.api.get(&server.unwrap()).unwrap();
+    assert_eq!(server["spec"]["template"]["spec"]["containers"][0]["image"], "hardened-coredns");
+    assert_quiet(&mut bench);
+}
+
 fn endpoint(bench: &Bench, pod: &ObjectRef) -> Value {
     let target = json!({ "kind": "Pod", "namespace": pod.namespace, "name": pod.name });
     json!({ "addresses": [ip_of(bench, pod)], "targetRef": target })
