@@ -3,6 +3,7 @@
 use anyhow::Result;
 use crds::service_link::{ExportedPort, VIP_PREFIX};
 use crds::{Vip, keys};
+use ipnet::IpNet;
 
 use super::{Cluster, MetaExt};
 
@@ -26,4 +27,20 @@ impl Cluster {
         };
         Ok(self.list(&["--selector", keys::SERVICE_LINK_LABEL])?.into_iter().filter_map(link).collect())
     }
+}
+
+/// The ranges that links use unless their Subnet has others.
+pub(crate) fn default_ranges() -> impl Iterator<Item = IpNet> {
+    ["100.65.0.0/16", "fd00:100:65::/112"].into_iter().flat_map(str::parse)
+}
+
+pub(crate) fn overlap_warning(in_use: &[IpNet]) -> Option<String> {
+    default_ranges().find_map(|range| {
+        let network = in_use.iter().find(|network| crds::net::overlap(&range, network))?;
+        Some(format!(
+            "{network} overlaps {range}, the default of service links; before you use them, create the Subnet {} with \
+             another range",
+            crds::service_link::SUBNET
+        ))
+    })
 }

@@ -162,7 +162,7 @@ pub(super) fn unsupported(found: &Installation) -> Vec<Unsupported> {
     }
     let metadata = &found.controller["metadata"];
     let has = |key: &&str| metadata["labels"][key].is_string() || metadata["annotations"][key].is_string();
-    if MANAGERS.iter().any(has) || !items(&metadata["ownerReferences"]).is_empty() {
+    if MANAGERS.iter().any(has) || is_charmed(found) || !items(&metadata["ownerReferences"]).is_empty() {
         add(
             "managed",
             "an operator or GitOps tool would reinstall Kube-OVN; suspend it",
@@ -179,6 +179,12 @@ pub(super) fn unsupported(found: &Installation) -> Vec<Unsupported> {
         objects,
     };
     all.into_iter().map(entry).collect()
+}
+
+/// Juju's charm reapplies Kube-OVN from outside the cluster, and marks only the nodes.
+fn is_charmed(found: &Installation) -> bool {
+    text(container(&found.controller), "/image").starts_with("rocks.canonical.com")
+        || found.of_kind("Node").any(|node| node["metadata"]["labels"]["juju-application"].is_string())
 }
 
 /// Whether anything depends on one of [`FLAGS`].

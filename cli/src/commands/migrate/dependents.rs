@@ -81,11 +81,15 @@ fn database_clients(found: &Installation, values: &Value) -> Vec<String> {
     clients
 }
 
-/// Whether an argument or a variable has an address with a database's port.
+/// Whether an argument or a variable has an address with a database's port, or is named after one. The address itself
+/// may be in a Secret.
 fn names_a_database(spec: &Value) -> bool {
+    let has_port =
+        |word: &str| [":6641", ":6642"].iter().any(|port| word.len() > port.len() && word.ends_with(port));
+    let is_variable = |word: &str| ["OVN_NB", "OVN_SB", "OVN_DB"].iter().any(|start| word.starts_with(start));
+
     let text = format!("{}{}", spec["containers"], spec["initContainers"]);
-    let mut words = text.split(['"', ',', ' ', '\\', '\'']);
-    words.any(|word| [":6641", ":6642"].iter().any(|port| word.len() > port.len() && word.ends_with(port)))
+    text.split(['"', ',', ' ', '\\', '\'']).any(|word| has_port(word) || is_variable(word))
 }
 
 /// Names the workloads that mount the sockets or files of OVS and OVN.

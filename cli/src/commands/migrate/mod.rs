@@ -149,6 +149,9 @@ fn inspect(api: &Api, options: &Options) -> Result<(Installation, Plan)> {
                 "failed to list the databases' clients; pods among them need ovn.clientNamespaces: {error:#}"
             ));
         }
+    } else {
+        warnings
+            .push("--no-preview misses database clients that have the address in a Secret or a file".into());
     }
     let mut derived = values::derive(&found)?;
     let values = options.overridden(&derived)?;

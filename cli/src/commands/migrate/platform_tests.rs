@@ -81,3 +81,24 @@ fn connected_pods_are_reported_until_their_namespace_is_listed() {
     assert_eq!(reported(json!({"ovn": {"clientNamespaces": ["openstack"]}})), [backup]);
     assert!(dependents::warnings(&found).unwrap().ends_with("by DaemonSet/openstack/ovn-setup"));
 }
+
+#[test]
+fn marks_outside_the_workloads_are_noticed() {
+    let mut found = installation(&fixture("kubespray"), true);
+    assert_eq!(values::warnings(&found), [""; 0]);
+
+    found
+        .objects
+        .push(json!({"kind": "Node", "metadata": {"labels": {"juju-application": "kubernetes-worker"}}}));
+    found.resources.push(json!({"kind": "Subnet", "spec": {"cidrBlock": "100.64.0.0/10"}}));
+    let variable =
+        json!({"name": "OVN_DB_IPS", "valueFrom": {"secretKeyRef": {"name": "master", "key": "ips"}}});
+    found.all_workloads.push(json!({
+        "kind": "Deployment", "metadata": {"name": "manager", "namespace": "dc"},
+        "spec": {"template": {"spec": {"containers": [{"env": [variable]}]}}},
+    }));
+
+    let refused = checks::unsupported(&found).into_iter().chain(dependents::unsupported(&found, &json!({})));
+    assert_eq!(Vec::from_iter(refused.map(|it| it.name)), ["managed", "database-clients"]);
+    assert!(values::warnings(&found).concat().contains("100.64.0.0/10 overlaps 100.65.0.0/16"));
+}

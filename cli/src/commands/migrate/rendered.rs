@@ -37,7 +37,7 @@ pub(super) fn run(options: &Options, default_namespace: &str) -> Result<()> {
         eprintln!("warning: {warning}");
     }
     eprintln!(
-        "Manifests show neither the datapath, the CNI chain nor the features in use; `weir migrate` checks those."
+        "Manifests do not show the datapath, the CNI chain, the features in use or all database clients; `weir migrate` checks those."
     );
     Ok(print(&if options.json { format!("{values:#}\n") } else { crate::yaml::to_string(&values)? })?)
 }

@@ -9,6 +9,7 @@ use super::dependents;
 use super::flags::Flags;
 use super::installation::{Installation, OVS_DPDK};
 use super::object::{container, env, find, host_path, items, pod_spec, text, volume};
+use crate::cluster::service_links;
 
 /// The agent's default `--cni-conf-name`.
 pub(super) const CNI_CONFIGURATION: &str = "01-kube-ovn.conflist";
@@ -32,16 +33,31 @@ pub(super) const MEMBER_LABEL: (&str, &str) = ("kube-ovn/role", "master");
 
 const ENFORCEMENT: &str = "np-enforcement";
 
-/// Settings whose effect, which Weir keeps, is not what they seem to say.
+/// Settings whose effect, which Weir keeps, is not what they seem to say, and ranges that Weir would use too.
 pub(super) fn warnings(found: &Installation) -> Vec<String> {
     let flags = Flags::of(container(&found.controller));
+    unclear_enforcement(&flags).into_iter().chain(overlap_with_links(found, &flags)).collect()
+}
+
+fn overlap_with_links(found: &Installation, flags: &Flags) -> Option<String> {
+    let of_flags =
+        ["default-cidr", "node-switch-cidr", "service-cluster-ip-range"].map(|flag| flags.get(flag));
+    let subnets = found.resources.iter().filter(|object| object["kind"] == "Subnet");
+    let lists = of_flags.into_iter().flatten().chain(subnets.map(|subnet| text(subnet, "/spec/cidrBlock")));
+
+    let in_use: Vec<_> =
+        lists.flat_map(|list| list.split(',')).flat_map(|cidr| cidr.trim().parse()).collect();
+    service_links::overlap_warning(&in_use)
+}
+
+fn unclear_enforcement(flags: &Flags) -> Option<String> {
     let unclear =
         flags.get(ENFORCEMENT).filter(|value| *value != "lax" && value.trim_matches('"') != "standard");
-    Vec::from_iter(unclear.map(|value| {
+    unclear.map(|value| {
         format!(
             "Kube-OVN reads --{ENFORCEMENT}={value} as standard, which Weir keeps; see controller.extraArgs"
         )
-    }))
+    })
 }
 
 /// Flags that have a chart value become that value, and the others `extraArgs`.
