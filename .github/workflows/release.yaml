@@ -45,8 +45,27 @@ jobs:
           name: ${{ matrix.arch }}
           path: dist
 
+  macos:
+    runs-on: macos-15
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup default 1.95
+      - name: Build the CLI
+        run: |
+          mkdir dist
+          for arch in aarch64 x86_64; do
+            rustup target add "$arch-apple-darwin"
+            cargo build --locked --profile dist --package cli --target "$arch-apple-darwin"
+            cp "target/$arch-apple-darwin/dist/weir" "dist/weir-${GITHUB_REF_NAME#v}-darwin-$arch"
+          done
+          dist/weir-*-aarch64 --version
+      - uses: actions/upload-artifact@v4
+        with:
+          name: macos
+          path: dist
+
   publish:
-    needs: build
+    needs: [build, macos]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -62,7 +81,7 @@ jobs:
           repository=ghcr.io/${GITHUB_REPOSITORY,,}
           image=$repository:$GITHUB_REF_NAME
           mkdir dist
-          cp artifacts/arm64/* dist
+          cp artifacts/macos/* artifacts/arm64/* dist
           cp artifacts/amd64/* dist
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
           for variant in "" -dpdk; do

@@ -4,7 +4,6 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 
@@ -117,7 +116,9 @@ impl Endpoint {
         // Small requests must not wait for the acknowledgement of earlier ones.
         stream.set_nodelay(true)?;
         if !patience.is_zero() {
-            SockRef::from(&stream).set_tcp_user_timeout(Some(patience))?;
+            // Elsewhere, only the inactivity probe notices such a network.
+            #[cfg(target_os = "linux")]
+            socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(patience))?;
         }
         match (self, tls) {
             (Self::Ssl { .. }, Some(tls)) => Ok(Box::new(tls.connect(host, stream).await?)),
