@@ -7,8 +7,8 @@ use clap::{Parser, Subcommand};
 use crate::commands::passthrough::{Pass, PassNode};
 use crate::commands::recipient::Controller;
 use crate::commands::{
-    bundle, convert_metallb, database, diagnose, drops, explain, flows, manifests, migrate, perf, status,
-    tls, trace, ui, uninstall, upgrade, watch,
+    bundle, convert_metallb, database, diagnose, drops, explain, flows, install, manifests, migrate, perf,
+    status, tls, trace, ui, uninstall, upgrade, watch,
 };
 
 /// Installs Weir and inspects a running cluster.
@@ -17,6 +17,7 @@ use crate::commands::{
     name = "weir",
     version,
     after_help = "Start here:\n  \
+        weir install                                   give a new cluster its network\n  \
         weir status                                    components, databases and failing objects\n  \
         weir trace shop/web svc/shop/db                why can't this pod reach that one?\n  \
         weir explain pod shop/web                      one object's state\n  \
@@ -42,6 +43,8 @@ pub(crate) struct Arguments {
 /// The subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Check a cluster that has no network, choose the chart values, and install Weir with Helm
+    Install(install::Options),
     /// Print the manifests that install Weir, ready for kubectl apply
     Manifests(Box<manifests::Options>),
     /// Switch a running Kube-OVN to Weir; only reports unless --apply is given

@@ -59,6 +59,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         cluster = cluster.for_objects(arguments.namespace.clone(), default);
     }
     match arguments.command {
+        Command::Install(options) => commands::install::run(&cluster, &options),
         Command::Manifests(options) => commands::manifests::run(&cluster, &options),
         Command::Migrate(options) => commands::migrate::run(&cluster, &options),
         Command::ConvertMetallb(options) => commands::convert_metallb::run(&cluster, &options),

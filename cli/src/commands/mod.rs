@@ -4,8 +4,9 @@
 mod probes;
 pub(crate) mod recipient;
 
-// Commands that `ui` and `reload` build on.
+// Commands that `install`, `ui` and `reload` build on.
 pub(crate) mod flows;
+pub(crate) mod status;
 pub(crate) mod trace;
 pub(crate) mod upgrade;
 
@@ -16,6 +17,7 @@ pub(crate) mod diagnose;
 pub(crate) mod drops;
 pub(crate) mod env_check;
 pub(crate) mod explain;
+pub(crate) mod install;
 pub(crate) mod manifests;
 pub(crate) mod migrate;
 pub(crate) mod passthrough;
@@ -23,7 +25,6 @@ pub(crate) mod perf;
 pub(crate) mod plan;
 pub(crate) mod relay;
 pub(crate) mod reload;
-pub(crate) mod status;
 pub(crate) mod tcpdump;
 pub(crate) mod tls;
 pub(crate) mod ui;

@@ -13,7 +13,7 @@ use crate::cluster::rpc::{self, Target};
 use crate::util::output::Format;
 
 /// The process to query.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct Recipient {
     /// Query this node's daemon instead of the leading controller
     #[arg(long, value_name = "NODE")]

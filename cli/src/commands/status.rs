@@ -84,12 +84,46 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
     if !options.wait && (options.verbose || one_process) {
         return run_verbose(cluster, &options.recipient);
     }
-    let wait = Wait::new(Duration::from_secs(options.timeout)).every(Duration::from_secs(2));
-    let is_final = |summary: &Result<Summary>| !options.wait || summary.as_ref().is_ok_and(|it| it.healthy);
-    let summary = wait.poll(|| summarize(cluster, &options.recipient), is_final)?;
+    let summary = match options.wait {
+        true => wait(cluster, &options.recipient, Duration::from_secs(options.timeout))?,
+        false => summarize(cluster, &options.recipient)?,
+    };
     options.recipient.format.print(&summary, || text(&summary))?;
     let answered = summary.controller["core"].is_object();
     Ok(if summary.healthy || (answered && !options.wait) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Fails with the whole summary unless the cluster becomes healthy.
+pub(super) fn wait_until_healthy(cluster: &Cluster, timeout: Duration) -> Result<()> {
+    let summary = wait(cluster, &Recipient::default(), timeout)?;
+    ensure!(summary.healthy, "{}", text(&summary));
+    Ok(())
+}
+
+/// Returns the last summary, and meanwhile tells on standard error what it waits for.
+fn wait(cluster: &Cluster, recipient: &Recipient, timeout: Duration) -> Result<Summary> {
+    let mut told = None;
+    let check = || {
+        let summary = summarize(cluster, recipient);
+        let obstacle = summary.as_ref().map_or_else(|error| Some(format!("{error:#}")), obstacle);
+        if let Some(obstacle) = obstacle.as_ref().filter(|_| obstacle != told) {
+            eprintln!("Waiting: {obstacle}");
+        }
+        told = obstacle;
+        summary
+    };
+
+    let is_healthy = |summary: &Result<Summary>| summary.as_ref().is_ok_and(|it| it.healthy);
+    Wait::new(timeout).every(Duration::from_secs(2)).poll(check, is_healthy)
+}
+
+/// The first thing that is not healthy.
+fn obstacle(summary: &Summary) -> Option<String> {
+    let mut lines = summary.components.iter().chain(&summary.databases).chain(&summary.encryption);
+    let line = lines.find(|line| !line.healthy).map(|line| format!("{}: {}", line.name, line.detail));
+    line.or_else(|| {
+        summary.failing_objects.first().map(|it| format!("{} {}: {}", it.kind, it.name, it.message))
+    })
 }
 
 /// The status of one process, in full.

@@ -1,0 +1,157 @@
+//! `weir install`: finds the chart values that suit a cluster, and installs the chart with Helm.
+
+mod addresses;
+mod conflicts;
+mod found;
+mod helm;
+mod overrides;
+mod survey;
+#[cfg(test)]
+mod tests;
+mod values;
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use k8s_openapi::api::core::v1::Namespace;
+use serde_json::{Value, json};
+
+use self::found::Found;
+use self::helm::Helm;
+use self::overrides::Overrides;
+use self::values::Choice;
+use super::status;
+use crate::cluster::Cluster;
+use crate::util::output::{print, say};
+
+/// Options of `install`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "It first checks each node with a temporary privileged pod, also with --dry-run.")]
+pub(crate) struct Options {
+    #[command(flatten)]
+    overrides: Overrides,
+    /// Only print the chart values
+    #[arg(long)]
+    dry_run: bool,
+    /// Continue although the checks found problems
+    #[arg(long)]
+    force: bool,
+    /// Name of the Helm release
+    #[arg(long, value_name = "NAME", default_value = "weir")]
+    release: String,
+    /// The Helm executable to use
+    #[arg(long, value_name = "PATH", env = "HELM", default_value = "helm")]
+    helm: String,
+    /// How long to wait for the checks, and then for Weir
+    #[arg(long, value_name = "SECONDS", default_value_t = 600)]
+    timeout: u64,
+}
+
+/// What the user should know before installing.
+#[derive(Debug, Default)]
+struct Findings {
+    /// These need `--force`.
+    problems: Vec<String>,
+    warnings: Vec<String>,
+}
+
+pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
+    let timeout = Duration::from_secs(options.timeout);
+    let given = options.overrides.values()?;
+    let helm = if options.dry_run { None } else { Some(Helm::find(&options.helm)?) };
+
+    let mut found = Found::read(cluster)?;
+    eprintln!("Checking {} node(s) of this {} cluster", found.reachable_nodes().count(), found.distribution);
+    found.surveys = survey::run(cluster, &found, &given, timeout)?;
+
+    let mut findings = Findings::default();
+    let choice = values::choose(&found, given, &mut findings)?;
+    conflicts::check(&found, &choice.values, &mut findings);
+    report(&findings, options.force)?;
+    check_values(&choice.values, cluster.namespace())?;
+    print(&document(&choice)?)?;
+
+    let Some(helm) = helm else { return Ok(ExitCode::SUCCESS) };
+    prepare(cluster, &choice)?;
+    eprintln!("Installing the Helm release {} in namespace {}", options.release, cluster.namespace());
+    helm.install(cluster, &options.release, &choice.values)?;
+
+    let unfinished = "the release is installed, but does not work yet; `weir env-check` checks the nodes, and \
+        `weir status --wait` continues to wait";
+    status::wait_until_healthy(cluster, timeout).context(unfinished)?;
+    wait_for_nodes(cluster, &found, options.timeout).context(unfinished)?;
+    wait_for_dns(cluster, options.timeout).context("Weir works, but the cluster's DNS has not started")?;
+    say("Weir is installed, and the nodes are Ready.");
+    Ok(ExitCode::SUCCESS)
+}
+
+fn report(findings: &Findings, force: bool) -> Result<()> {
+    for finding in findings.warnings.iter().chain(findings.problems.iter().filter(|_| force)) {
+        eprintln!("warning: {finding}");
+    }
+    ensure!(
+        force || findings.problems.is_empty(),
+        "nothing was installed; resolve these, or add --force:\n  {}",
+        findings.problems.join("\n  ")
+    );
+    Ok(())
+}
+
+/// Refuses what Helm would refuse, before anything is changed.
+fn check_values(values: &Value, namespace: &str) -> Result<()> {
+    // Only Helm renders these two.
+    let mut renderable = values.clone();
+    json_patch::merge(
+        &mut renderable,
+        &json!({"monitoring": {"prometheusOperator": false, "dashboard": false}}),
+    );
+
+    crate::manifests::objects(&renderable, namespace).map(drop).context("invalid chart values")
+}
+
+/// The values as a file, with the one step that they cannot express.
+fn document(choice: &Choice) -> Result<String> {
+    let mut text = String::new();
+    if !choice.unlabelled.is_empty() {
+        let nodes = choice.unlabelled.join(" ");
+        text += &format!("# These values need: kubectl label node {nodes} {}\n", choice.label);
+    }
+    Ok(text + &crate::yaml::to_string(&choice.values)?)
+}
+
+fn prepare(cluster: &Cluster, choice: &Choice) -> Result<()> {
+    let namespace = cluster.namespace();
+    if cluster.find::<Namespace>("", namespace)?.is_none() {
+        let metadata =
+            json!({"name": namespace, "labels": {"pod-security.kubernetes.io/enforce": "privileged"}});
+        let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata});
+        cluster.pipe(&["create", "--filename=-"], object.to_string().as_bytes())?;
+    }
+
+    for node in &choice.unlabelled {
+        cluster.pipe(&["label", "node", node, &choice.label, "--overwrite"], b"")?;
+    }
+    Ok(())
+}
+
+fn wait_for_nodes(cluster: &Cluster, found: &Found, seconds: u64) -> Result<()> {
+    let timeout = format!("--timeout={seconds}s");
+    let mut arguments = vec!["wait", "--for=condition=Ready", &timeout, "nodes"];
+    arguments.extend(found.surveys.keys().map(String::as_str));
+    cluster.pipe(&arguments, b"").map(drop)
+}
+
+/// It has waited for a network too. Some distributions create it only later.
+fn wait_for_dns(cluster: &Cluster, seconds: u64) -> Result<()> {
+    let servers = ["deployments.apps", "--namespace=kube-system", "--selector=k8s-app=kube-dns"];
+    if cluster.export(&servers)?.is_empty() {
+        return Ok(());
+    }
+
+    eprintln!("Waiting: the cluster's DNS");
+    let timeout = format!("--timeout={seconds}s");
+    cluster
+        .pipe(&[&["wait", "--for=jsonpath={.status.readyReplicas}", &timeout], &servers[..]].concat(), b"")
+        .map(drop)
+}
