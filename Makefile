@@ -16,7 +16,7 @@ TEST_PROGRAMS := --workspace --bins --profile test
 # What `make e2e` runs: modules, MODULE::PREFIX, or @PART of tests/e2e/plan.txt.
 E2E_FILES ?= @test @ci
 # The parts of `make test-extended`. Each is a target test-PART.
-PARTS ?= features combined faults ipv4 ipv6 start ha nodes overload upgrade migrate platforms versions package kernel datapath traffic ipvs ipsec evpn kubeadm cilium ovn secondary kubevirt interconnection storage dpdk sriov
+PARTS ?= features combined faults ipv4 ipv6 start kind k3s rke2 ha nodes overload upgrade migrate platforms versions package kernel datapath traffic ipvs ipsec evpn kubeadm cilium ovn secondary kubevirt interconnection storage dpdk sriov
 # The default SUITEs are those of docs/reference/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol services affinity networking cyclonus1 cyclonus2 anp cnp
 # The daemon tests that depend on the datapath, for `make test-kernel`.
@@ -44,7 +44,8 @@ BENCH_RESULTS := docs/reference/performance
 RIG = WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_LAB_PROGRAM=$(LAB)
 # Selected together, so that their benchmarks share one build of the dependencies.
 NODE_CRATES := -p daemon -p gateway
-LIFECYCLE := test-start test-ha test-nodes test-overload test-upgrade test-migrate test-platforms test-versions test-package test-secondary test-kubevirt test-interconnection test-storage test-dpdk
+DISTRIBUTIONS := test-start test-kind test-k3s test-rke2
+LIFECYCLE := test-ha test-nodes test-overload test-upgrade test-migrate test-platforms test-versions test-package test-secondary test-kubevirt test-interconnection test-storage test-dpdk
 SOAKS := soak-faults soak-memory soak-planted
 # Scripts that are older than the check.
 BEFORE_SHELLCHECK := cli/tests/fake-kubectl.sh cni/build-arm64.sh deploy/scripts/bridges.sh deploy/scripts/flows.sh \
@@ -53,8 +54,8 @@ export CARGO_TERM_COLOR ?= never
 # An error's context says where it arose; a backtrace would bury it.
 export RUST_LIB_BACKTRACE ?= 0
 
-.PHONY: $(LIFECYCLE) $(SOAKS) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-sriov bench-dpdk test-datapath test-traffic test-ipvs test-ipsec test-evpn test-kubeadm test-cilium build prepare basic-tools e2e-main ci lint-compiled lint-sources lint-tools check-unit doctests site list-parts qualify advisories
-.PHONY: bench-programs release image image-dpdk help lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-rows bench-data-plane bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-cluster soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
+.PHONY: $(DISTRIBUTIONS) $(LIFECYCLE) $(SOAKS) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-sriov bench-dpdk test-datapath test-traffic test-ipvs test-ipsec test-evpn test-kubeadm test-cilium build prepare basic-tools e2e-main ci lint-compiled lint-sources lint-tools check-unit doctests site list-parts qualify advisories
+.PHONY: bench-programs release image image-dpdk help kind kind-down lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-rows bench-data-plane bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-cluster soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 20
@@ -82,6 +83,12 @@ image-dpdk: image ## Build the variant for DPDK nodes, as IMAGE-dpdk; see docs/t
 
 release: image ## Write the image, the chart, the static CLI, SBOMs and checksums to RELEASE_DIR
 	@scripts/release.sh $(VERSION) $(RELEASE_DIR) $(IMAGE) $(CONTAINER_TOOL)
+
+kind: ## Create a kind cluster with Weir and the README's example; needs Docker, kind, kubectl and Helm
+	@scripts/kind.sh up $(IMAGE)
+
+kind-down: ## Delete that cluster
+	@scripts/kind.sh down
 
 lab: $(LAB) ## Start a two-node cluster with Weir and check it
 	@$(LAB) demo --nodes 2 --set webhook.enabled=true,tenantNetworks.enabled=true
@@ -187,6 +194,9 @@ test-features test-combined test-faults: test-%: $(LAB) tools
 
 test-ipv4 test-ipv6: test-%: $(LAB) tools
 	@scripts/e2e.sh $(LAB) $(E2E_LAB)-$* $* @family
+
+$(DISTRIBUTIONS): test-%: $(LAB) tools
+	@$(NEXTEST) --profile lab --test lifecycle --no-capture distributions::$*::
 
 $(LIFECYCLE): test-%: $(LAB) tools
 	@$(NEXTEST) --profile lab --test lifecycle --no-capture $*::
