@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod density;
+mod distributions;
 mod dpdk;
 mod flows;
 mod ha;
@@ -17,7 +18,6 @@ mod package;
 mod platforms;
 mod secondary;
 mod soak;
-mod start;
 mod storage;
 mod upgrade;
 mod versions;

@@ -13,6 +13,9 @@ use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
 
 use crate::state::Lab;
 
+/// A file in the lab's folder, with the URL of an API server that replaces the lab's own.
+pub(crate) const OTHER_URL: &str = "run/api-url";
+
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -48,7 +51,8 @@ impl Answer {
 pub(crate) fn send(lab: &Lab, method: &str, path: &str, body: Option<&Value>) -> Result<Answer> {
     let agent = agent(lab)?;
     let request = format!("{method} {path}");
-    let head = Request::builder().method(method).uri(format!("{}{path}", lab.plan.api_url()));
+    let server = fs::read_to_string(lab.path(OTHER_URL)).unwrap_or_else(|_| lab.plan.api_url());
+    let head = Request::builder().method(method).uri(format!("{server}{path}"));
 
     let response = match body {
         None => agent.run(head.body(())?),

@@ -32,6 +32,11 @@ pub const INSIDE: &str = "/opt/weir-lab";
 
 pub(crate) const CRI_O_SOCKET: &str = "/var/run/crio/crio.sock";
 
+/// In a node's folder, a script that runs in place of the usual services.
+pub(crate) const OTHER_SERVICE: &str = "etc/service.sh";
+/// In a node's folder, a link to a root that replaces the machine's.
+pub(crate) const OTHER_ROOT: &str = "lower";
+
 /// Directories that start empty and survive a reboot. They are bind-mounted from disk, because containerd
 /// stacks its own overlays on them.
 pub const BINDS: &[&str] = &[
@@ -158,7 +163,8 @@ fn build_root(config: &Config, version: &Version) -> Result<()> {
     let dir = &config.dir;
     let root = dir.join("root");
     let at = |path: &str| root.join(path.trim_start_matches('/'));
-    let overlay = format!("lowerdir=/,upperdir={0}/upper,workdir={0}/work", dir.display());
+    let lower = fs::read_link(dir.join(OTHER_ROOT)).unwrap_or_else(|_| "/".into());
+    let overlay = format!("lowerdir={},upperdir={1}/upper,workdir={1}/work", lower.display(), dir.display());
     mount_new("overlay", &root, &overlay)?;
 
     // Hide it before mounting the node's directories, which may be below it.
@@ -257,6 +263,11 @@ const SHUTDOWN_LIMIT: Duration = Duration::from_secs(5);
 fn services(config: &Config) -> Vec<Service> {
     let service =
         |name, args: Vec<String>, after| Service { name, args, pid: None, due: Some(Instant::now()), after };
+    let script = format!("{INSIDE}/{OTHER_SERVICE}");
+    if Path::new(&script).exists() {
+        return vec![service("sh", vec![script], None)];
+    }
+
     let (runtime, file, socket) = if Path::new(INSIDE).join("etc/crio.conf").exists() {
         ("crio", "crio.conf", CRI_O_SOCKET)
     } else {
