@@ -1,8 +1,8 @@
 //! Edits of every kind of rule under open TCP and UDP streams. What an edit forbids stops, and the rest goes on.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use e2e::cluster::Cluster;
-use e2e::open_connections::{INTERVAL, Kind, Path, Stage, with_stage};
+use e2e::open_connections::{INTERVAL, Kind, Stage, with_stage};
 use e2e::{apply, cluster_test, settings};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -40,8 +40,9 @@ fn notices_planted_faults(stage: &mut Stage<'_>) -> Result<()> {
         let start = ["ovn-nbctl", "--wait=hv", "--type=switch", command, &switch, "to-lport", "32000"];
         cluster.in_central(&[&start, rest].concat()).map(drop)
     };
-    let [forbidden, allowed] =
-        Kind::NetworkPolicy.ports().map(|port| Path { kind: Kind::NetworkPolicy, ingress: true, port });
+    let inbound: Vec<_> =
+        stage.paths().filter(|path| path.kind == Kind::NetworkPolicy && path.ingress).collect();
+    let [forbidden, allowed] = inbound[..] else { bail!("not one path for each of two ports: {inbound:?}") };
     stage.edit([forbidden].into())?;
     stage.expect_rules()?;
 

@@ -232,9 +232,10 @@ fn overlays(cluster: &Cluster, made: &mut Made<'_>) -> Result<()> {
     let mut routed = json!({ "natOutgoing": true });
     if !lab::kernel::is_used(&cluster.lab) {
         // The manual asks for this on the userspace datapath.
-        let clients: Vec<_> = lab::outside::addresses(&cluster.lab).iter().map(ToString::to_string).collect();
-        routed["natOutgoingPolicyRules"] =
-            json!([{ "match": { "dstIPs": clients.join(",") }, "action": "forward" }]);
+        let clients = lab::outside::addresses(&cluster.lab);
+        let rules =
+            clients.iter().map(|client| json!({ "match": { "dstIPs": client }, "action": "forward" }));
+        routed["natOutgoingPolicyRules"] = rules.collect();
     }
 
     for (subnet, mut spec) in [
