@@ -1,6 +1,6 @@
 //! Keeps the plugins that others, such as Istio and Linkerd, add to Weir's CNI configuration.
 //!
-//! A plugin is foreign unless Weir's own configuration has its type, or had it when it was last installed. A file beside the
+//! A plugin after Weir's is foreign unless Weir's own configuration has its type, or had it when it was last installed. A file beside the
 //! configuration records those types, so that a plugin that the administrator has removed from the chain does not stay.
 
 use std::io;
@@ -29,13 +29,14 @@ pub(crate) fn install(folder: &Path, name: &str, own: &[u8]) -> io::Result<Outco
     let is_own = |plugin: &Value| own_types.iter().chain(&former_types).any(|it| it == kind(plugin));
 
     let mut present = read(folder.join(name));
-    let is_weirs = plugins(&present).iter().any(|plugin| kind(plugin) == cni::api::PLUGIN_TYPE);
-    let (kept, foreign): (Vec<_>, Vec<_>) = plugins(&present).iter().cloned().partition(is_own);
+    let from_weir = plugins(&present).iter().skip_while(|plugin| kind(plugin) != cni::api::PLUGIN_TYPE);
+    let foreign: Vec<_> = from_weir.filter(|plugin| !is_own(plugin)).cloned().collect();
 
-    let outcome = if !is_weirs || foreign.is_empty() {
+    let outcome = if foreign.is_empty() {
         conflist::install(folder, name, own)?
     } else {
-        present["plugins"] = kept.into();
+        let others = plugins(&present).iter().filter(|plugin| !foreign.contains(plugin));
+        present["plugins"] = others.cloned().collect();
         if present == wanted {
             // The other installer would undo a change of its order, format or mode.
             Outcome::Unchanged
@@ -104,6 +105,9 @@ mod tests {
 
         assert_eq!(install_own(folder, &["kube-ovn", "tuning"]).1, "kube-ovn tuning istio-cni");
         assert_eq!(install_own(folder, &["kube-ovn", "tuning"]).0, Outcome::Unchanged);
+        assert_eq!(install_own(folder, &BUILT_IN).1, "kube-ovn portmap istio-cni");
+
+        edit(&["macvlan", "kube-ovn", "portmap", "istio-cni"]);
         assert_eq!(install_own(folder, &BUILT_IN).1, "kube-ovn portmap istio-cni");
 
         edit(&["kube-ovn", "istio-cni"]);
