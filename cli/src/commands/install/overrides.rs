@@ -33,10 +33,17 @@ impl Overrides {
             json_patch::merge(&mut values, &parse_settings(text)?);
         }
         if let Some(image) = &self.image {
-            json_patch::merge(&mut values, &json!({"image": {"repository": image, "tag": ""}}));
+            json_patch::merge(&mut values, &json!({"image": image_values(image)}));
         }
         Ok(values)
     }
+}
+
+/// The tag is a value of its own, so that an upgrade can set another.
+pub(super) fn image_values(image: &str) -> Value {
+    let tagged = image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/') && !image.contains('@'));
+    let (repository, tag) = tagged.unwrap_or((image, ""));
+    json!({"repository": repository, "tag": tag})
 }
 
 /// Reads Helm's `--set`. Only a comma before another key separates settings, so dual-stack values need no escape.

@@ -3,7 +3,7 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::found::{Distribution, Found, cidrs, named_range};
-use super::overrides::parse_settings;
+use super::overrides::{image_values, parse_settings};
 use super::survey::{self, Survey};
 use super::{Findings, check_values, conflicts, document, values};
 use crate::cluster::MetaExt;
@@ -237,6 +237,14 @@ fn settings_are_read_as_helm_reads_them() {
     for wrong in ["", "netdev", "agent.extraEnv[0].name=A"] {
         parse_settings(wrong).unwrap_err();
     }
+}
+
+#[rstest]
+#[case("example.com:5000/weir:v1", "example.com:5000/weir", "v1")]
+#[case("example.com:5000/weir", "example.com:5000/weir", "")]
+#[case("weir@sha256:0a", "weir@sha256:0a", "")]
+fn an_image_is_split_at_its_tag(#[case] image: &str, #[case] repository: &str, #[case] tag: &str) {
+    assert_eq!(image_values(image), json!({"repository": repository, "tag": tag}));
 }
 
 #[test]
