@@ -58,7 +58,7 @@ jobs:
             cargo build --locked --profile dist --package cli --target "$arch-apple-darwin"
             cp "target/$arch-apple-darwin/dist/weir" "dist/weir-${GITHUB_REF_NAME#v}-darwin-$arch"
           done
-          dist/weir-*-aarch64 --version
+          target/aarch64-apple-darwin/dist/weir --version
       - uses: actions/upload-artifact@v4
         with:
           name: macos
