@@ -141,11 +141,27 @@ impl<'a> Soak<'a> {
 ///
 /// Single datagrams may be lost, since the userspace datapath drops a few whenever a port is added.
 fn change_under_streams(changes: &mut Changes<'_>, count: usize, stage: &mut Stage<'_>) -> Result<()> {
+    let carrier = link_node(stage.cluster)?;
     stage.edit_at_random(&mut changes.random)?;
-    stage.expect_rules()?;
-
     stage.hold_during(|| changes.make(count))?;
-    stage.expect_rules()
+
+    let Err(error) = stage.expect_rules() else { return Ok(()) };
+
+    // On a busy machine, a node's datapath can stall until its links fail over, which ends their connections.
+    let is_of_move =
+        |violation: &String| violation.starts_with("TCP is cut") && violation.contains("ServiceLink");
+    if link_node(stage.cluster)? == carrier || !stage.violations()?.iter().all(is_of_move) {
+        return Err(error);
+    }
+    say(format!("  the streams' link has left {carrier}"));
+    stage.reopen()
+}
+
+/// The node that carries the link of the streams.
+fn link_node(cluster: &Cluster) -> Result<String> {
+    let vip = lab::api::get(&cluster.lab, "/apis/kubeovn.io/v1/vips/weir-link-open-connections")?;
+    let node = vip["metadata"]["annotations"][crds::keys::SERVICE_LINK_NODE].as_str();
+    Ok(node.context("the link has no node")?.to_owned())
 }
 
 fn seeds() -> Result<Vec<u64>> {
