@@ -79,7 +79,25 @@ impl Kubernetes {
     pub fn settle(&mut self) {
         self.run();
         self.collect_garbage();
+        self.start_dns_servers();
         self.line.rest(&mut self.api, &mut self.db);
+    }
+
+    /// A network's first pods wait for its server.
+    fn start_dns_servers(&mut self) {
+        let is_server = |it: &ObjectRef| it.kind == Kind::Deployment && it.name.starts_with("weir-dns-");
+        for server in self.names().into_iter().filter(is_server) {
+            let pod = ObjectRef { kind: Kind::Pod, ..server.clone() };
+            if self.api.objects.contains_key(&pod) {
+                continue;
+            }
+
+            let mut body = self.get(&server)["spec"]["template"].take();
+            body["spec"]["nodeName"] = NODES[0].into();
+            body["status"] = json!({ "conditions": [{ "type": "Ready", "status": "True" }] });
+            add(&mut self.line, &mut self.api, pod, body);
+        }
+        self.run();
     }
 
     fn collect_garbage(&mut self) {

@@ -13,6 +13,7 @@ use super::ip_requests::{Demand, RequestState};
 use crate::ipam::{Choice, Error, Request};
 use crate::model::compiled::Kind;
 use crate::model::links;
+use crate::model::owner::GeneratedFor;
 use crate::model::settings::PoolSettings;
 use crate::model::watched::Node;
 
@@ -23,6 +24,12 @@ pub(super) type Term = Vec<LabelSelectorRequirement>;
 fn obstacle(kind: &str, settings: &PoolSettings<'_>, node: Option<&Node>) -> Option<String> {
     let name = &settings.meta.name;
     if settings.is_closed() {
+        if let Some(GeneratedFor { namespace, name: network, .. }) = GeneratedFor::of(settings.meta) {
+            return Some(format!(
+                "{kind} {name} is closed to new allocations, as it is until the DNS server of TenantNetwork \
+                 {namespace}/{network} first starts; see that network's conditions"
+            ));
+        }
         return Some(format!(
             "{kind} {name} is closed to new allocations by the {}",
             settings.closed().source()

@@ -8,7 +8,8 @@ use super::{Network, class, members};
 use crate::compile::report::{self, Outcome, pending, problem};
 use crate::compile::service_link;
 use crate::compile::view::View;
-use crate::model::compiled::Facts;
+use crate::model::compiled::{Facts, Kind, ObjectRef};
+use crate::model::settings::PoolSettings;
 use crate::model::watched::{TenantNetwork, VpcDns};
 
 /// The added fields of the network's Vpc, without its exports. Without a class, it keeps what it has.
@@ -51,6 +52,17 @@ pub(super) fn ready(view: &dyn View, network: &Network<'_>) -> Option<Outcome> {
     granted(view, network).service_link?;
     let ready = service_link::state(view, &network.name).map(|state| state.ready);
     Some(ready.unwrap_or_else(|| pending("creating its service link")))
+}
+
+/// Whether the network's Subnet is closed because its link's DNS server has yet to start. Once open, it stays open.
+pub(super) fn holds_first_pods(view: &dyn View, network: &Network<'_>) -> bool {
+    let subnet = view.stores().object(&ObjectRef::cluster(Kind::Subnet, network.subnet()));
+    let is_open = subnet.is_some_and(|subnet| !PoolSettings::of(subnet, false).is_closed());
+    if is_open || !network.has_dns() {
+        return false;
+    }
+
+    ready(view, network).and_then(Result::err).is_some_and(|problem| problem.is_pending())
 }
 
 /// Whether a VpcDns serves the network. One that exists stays until the link's DNS server can take over.

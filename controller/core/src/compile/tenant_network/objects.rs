@@ -36,11 +36,12 @@ pub(super) fn state(view: &dyn View, network: &Network<'_>, connections: Connect
     let admitted =
         Vec::from_iter(vpc.spec.namespaces.iter().filter(|name| namespaces.contains(name.as_str())));
     let cidr = Vec::from_iter(network.nets.iter().map(|net| net.trunc().to_string())).join(",");
-    generate(
-        Kind::Subnet,
-        &subnet,
-        Some(json!({ "vpc": name, "cidrBlock": cidr, "provider": provider, "namespaces": admitted })),
-    );
+    let mut subnet_spec =
+        json!({ "vpc": name, "cidrBlock": cidr, "provider": provider, "namespaces": admitted });
+    if link::holds_first_pods(view, network) {
+        subnet_spec["allocation"]["closed"] = true.into();
+    }
+    generate(Kind::Subnet, &subnet, Some(subnet_spec));
     if view.subnet(&subnet).is_none() {
         return;
     }

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn service(bench: &mut Bench, namespace: &str, name: &str, ip: &str, ports: u16) -> ObjectRef {
+pub(super) fn service(bench: &mut Bench, namespace: &str, name: &str, ip: &str, ports: u16) -> ObjectRef {
     let object = ObjectRef::namespaced(Kind::Service, namespace, name);
     let ports = Vec::from_iter((1..=ports).map(|port| json!({ "name": format!("p{port}"), "port": port })));
     add(bench, &object, json!({ "clusterIPs": [ip], "ports": ports }));
@@ -10,7 +10,7 @@ fn service(bench: &mut Bench, namespace: &str, name: &str, ip: &str, ports: u16)
 }
 
 /// The network `a/main`, whose class shares `web/api`, and which exports `a/shop`.
-fn linked() -> (Bench, ObjectRef) {
+pub(super) fn linked() -> (Bench, ObjectRef) {
     let mut bench = with_class();
     bench.api.log.insert(Kind::ENDPOINTS, Vec::new());
     restart(&mut bench, Families::V4);
@@ -25,7 +25,7 @@ fn linked() -> (Bench, ObjectRef) {
 }
 
 #[track_caller]
-fn assert_linked(bench: &Bench, object: &ObjectRef, words: &str) {
+pub(super) fn assert_linked(bench: &Bench, object: &ObjectRef, words: &str) {
     let text = status(bench, object, "ServicesLinked");
     assert!(text.contains(words), "{object}: {text}");
 }
@@ -136,13 +136,13 @@ fn the_dns_server_follows_the_labelled_coredns() {
     assert_quiet(&mut bench);
 }
 
-fn endpoint(bench: &Bench, pod: &ObjectRef) -> Value {
+pub(super) fn endpoint(bench: &Bench, pod: &ObjectRef) -> Value {
     let target = json!({ "kind": "Pod", "namespace": pod.namespace, "name": pod.name });
     json!({ "addresses": [ip_of(bench, pod)], "targetRef": target })
 }
 
 /// Sets the endpoints of `a/shop`.
-fn set_endpoints(bench: &mut Bench, endpoints: &[Value], ports: u16) {
+pub(super) fn set_endpoints(bench: &mut Bench, endpoints: &[Value], ports: u16) {
     let slice = ObjectRef::namespaced(Kind::EndpointSlice, "a", "shop");
     let ports: Value = (1..=ports).map(|port| json!({ "name": format!("p{port}"), "port": port })).collect();
     let metadata = json!({ "labels": { "kubernetes.io/service-name": "shop" } });

@@ -4,6 +4,7 @@ mod addresses;
 mod backups;
 mod consent;
 mod fairness;
+mod link_dns;
 mod links;
 mod previews;
 mod probes;
