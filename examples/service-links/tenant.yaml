@@ -45,6 +45,7 @@ spec:
           echo "$TENANT" >index.html
           echo "web_info{served_by=\"$TENANT/$HOSTNAME\"} 1" >metrics.txt
           exec httpd -f -p 8080
+        ports: [{containerPort: 8080}]
         readinessProbe:
           httpGet: {path: /, port: 8080}
           periodSeconds: 2

@@ -223,6 +223,7 @@ fn prometheus(cluster: &Cluster, platform: &Host, folder: &Path) -> Result<()> {
         "kubernetes_sd_configs": [{ "role": "endpoints", "kubeconfig_file": cluster.lab.kubeconfig() }],
         "relabel_configs": [
             { "source_labels": ["__meta_kubernetes_service_label_ovn_kubernetes_io_export_of"], "regex": "web", "action": "keep" },
+            { "source_labels": ["__meta_kubernetes_endpoint_ready"], "regex": ".+", "action": "keep" },
             { "source_labels": ["__meta_kubernetes_namespace", "__meta_kubernetes_pod_name"], "separator": "/", "target_label": "pod" },
         ],
     });
@@ -239,6 +240,11 @@ fn prometheus(cluster: &Cluster, platform: &Host, folder: &Path) -> Result<()> {
             BTreeSet::from_iter(series.iter().map(|it| api::text(it, "/metric/pod"))).len() == 4,
             "{answer}"
         );
+
+        let targets: Value =
+            serde_json::from_str(&curl(platform, &["http://127.0.0.1:9090/api/v1/targets"])?)?;
+        let targets = targets["data"]["activeTargets"].as_array().context("no targets")?;
+        ensure!(targets.iter().all(|target| target["health"] == "up"), "{targets:?}");
         Ok(())
     });
     scraped.with_context(|| program.output())
@@ -263,6 +269,18 @@ fn watches_webhooks_traefik_and_prometheus_work_for_both_tenants(cluster: &Clust
         capture_with_input(api::kubectl_command(lab).args(["delete", "-f", "-"]), definitions.as_bytes())?;
         routed?;
         prometheus(cluster, &platform, folder.path())?;
+        eventually("the EndpointSlices to list each pod", || {
+            let selector = "--selector=kubernetes.io/service-name=web-exported";
+            let names = cluster.kubectl(&[
+                "get",
+                "endpointslices",
+                "-A",
+                selector,
+                "-o=jsonpath={..targetRef.name}",
+            ])?;
+            ensure!(names.split_whitespace().collect::<BTreeSet<_>>().len() == 4, "{names}");
+            Ok(())
+        })?;
         for (tenant, watch) in TENANTS.into_iter().zip(&watches) {
             cluster.kubectl(&["-n", tenant, "create", "configmap", "much-later"])?;
             eventually("the watch to report a new ConfigMap", || {

@@ -139,7 +139,10 @@ impl Decoder {
     fn map(&mut self, map: Option<BTreeMap<String, Option<String>>>, labels: bool) -> StringMap {
         let mut kept = Vec::new();
         for (key, value) in map.unwrap_or_default() {
-            if labels || wanted_annotation(&key) {
+            if labels
+                || wanted_annotation(&key)
+                || (self.kind == Kind::Service && service::is_for_clients(&key))
+            {
                 let value = value.unwrap_or_default();
                 // Addresses are unique, so interning them saves nothing.
                 let own = !labels && (key.ends_with("/ip_address") || key.ends_with("/mac_address"));

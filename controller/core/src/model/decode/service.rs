@@ -37,6 +37,11 @@ pub(super) const SHARING_KEYS: [&str; 5] = [
     "io.cilium/lb-ipam-sharing-key",
 ];
 
+/// Whether a Service's annotation tells clients how to use its endpoints.
+pub(super) fn is_for_clients(key: &str) -> bool {
+    key.starts_with("prometheus.io/") || key.starts_with("traefik.ingress.kubernetes.io/service.servers")
+}
+
 #[derive(Default, Deserialize)]
 struct WireSlice {
     #[serde(rename = "addressType")]
@@ -147,6 +152,11 @@ impl Decoder {
         let ingress = ingress.filter(|ingress| ingress.ip_mode.as_deref() != Some("Proxy"));
         let timeout = spec.session_affinity_config.and_then(|config| config.client_ip?.timeout_seconds);
         let timeout = timeout.map_or(ServiceSpec::DEFAULT_AFFINITY.into(), i32::unsigned_abs);
+        let for_clients = meta.annotations.iter().filter(|(key, _)| is_for_clients(key));
+        let app_protocol = |port: &core::ServicePort| {
+            Some((port.name.as_deref().unwrap_or_default().into(), port.app_protocol.as_deref()?.into()))
+        };
+        let app_protocols = spec.ports.iter().flatten().filter_map(app_protocol).collect();
         let ports = spec.ports.into_iter().flatten().filter_map(|port| {
             let on_node = port.node_port.and_then(|number| number.try_into().ok());
             Some(NamedPort { on_node, ..self.port(port.name, port.protocol, port.port)? })
@@ -154,6 +164,9 @@ impl Decoder {
         ServiceSpec {
             uid: meta.uid.clone(),
             labels: meta.labels.clone(),
+            client_annotations: for_clients.map(|(key, value)| (key.clone(), value.clone())).collect(),
+            app_protocols,
+            is_alias: spec.type_.as_deref() == Some("ExternalName"),
             cluster_ips: if meta.labels.contains_key(PROXY_NAME) { Box::default() } else { ips(cluster_ips) },
             ingress_ips: ips(ingress.filter_map(|ingress| ingress.ip)),
             rule_ips: ips(rules.flat_map(|list| list.split(','))),
@@ -188,6 +201,7 @@ impl Decoder {
                 ready: conditions.ready != Some(false),
                 draining: conditions.terminating == Some(true) && conditions.serving != Some(false),
                 node: endpoint.node_name.map(|node| self.share(&node)),
+                hostname: endpoint.hostname.map(Into::into),
                 hints: endpoint.hints.and_then(|hints| Hints::of(&serde_json::json!(hints))),
                 pod: pod.and_then(|pod| pod.name).map(Into::into),
             })

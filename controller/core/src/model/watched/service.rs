@@ -61,6 +61,12 @@ pub struct ServiceSpec {
     pub(crate) uid: Arc<str>,
     /// Its labels, which the listing of an exported Service copies.
     pub(crate) labels: super::StringMap,
+    /// The annotations that tell clients how to use its endpoints, likewise.
+    pub(crate) client_annotations: super::StringMap,
+    /// The `appProtocol` of its ports, by their names.
+    pub(crate) app_protocols: super::StringMap,
+    /// It has the type ExternalName.
+    pub(crate) is_alias: bool,
     /// Empty for headless and ExternalName Services, and for those of another proxy.
     pub(crate) cluster_ips: Box<[IpAddr]>,
     /// Addresses in `status.loadBalancer`.
@@ -144,6 +150,7 @@ pub(crate) struct Endpoint {
     /// Terminating and still serving.
     pub(crate) draining: bool,
     pub(crate) node: Option<Arc<str>>,
+    pub(crate) hostname: Option<Arc<str>>,
     pub(crate) hints: Option<Box<Hints>>,
     /// A pod in the slice's namespace.
     pub(crate) pod: Option<Arc<str>>,

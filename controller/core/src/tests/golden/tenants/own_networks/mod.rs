@@ -5,6 +5,7 @@ mod backups;
 mod consent;
 mod fairness;
 mod link_dns;
+mod link_exports;
 mod links;
 mod previews;
 mod probes;

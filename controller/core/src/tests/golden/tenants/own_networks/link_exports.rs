@@ -1,0 +1,56 @@
+//! Which Services a link exports, and what their listings say.
+
+use super::links::{assert_linked, endpoint, linked, service, set_endpoints};
+use super::*;
+
+fn in_a(kind: Kind, name: &str) -> ObjectRef {
+    ObjectRef::namespaced(kind, "a", name)
+}
+
+#[test]
+fn a_listing_has_what_clients_need_and_nothing_that_claims_it() {
+    let (mut bench, _) = linked();
+    let metadata = json!({
+        "labels": { "app": "shop", "cnpg.io/isManaged": "true" },
+        "annotations": {
+            "prometheus.io/scrape": "true", "prometheus.io/port": "1",
+            "external-dns.alpha.kubernetes.io/hostname": "shop.test",
+        },
+    });
+    let port = json!({ "name": "p1", "port": 1, "appProtocol": "kubernetes.io/h2c" });
+    bench
+        .api
+        .edit(&in_a(Kind::Service, "shop"), json!({ "metadata": metadata, "spec": { "ports": [port] } }));
+    let pod = start(&mut bench, "a", "p");
+    let mut member = endpoint(&bench, &pod);
+    member["hostname"] = "shop-0".into();
+    set_endpoints(&mut bench, &[member], 1);
+
+    let name = in_a(Kind::Service, "shop-exported");
+    let listing = bench.api.get(&name).unwrap();
+    assert_eq!(listing["metadata"]["labels"], json!({ "app": "shop", crds::keys::EXPORT_OF_LABEL: "shop" }));
+    assert_eq!(bench.api.annotation(&name, "prometheus.io/scrape"), Some("true"));
+    assert_eq!(bench.api.annotation(&name, "prometheus.io/port"), None);
+    assert_eq!(bench.api.annotation(&name, "external-dns.alpha.kubernetes.io/hostname"), None);
+    assert_eq!(listing["spec"]["ports"][0]["appProtocol"], port["appProtocol"]);
+    assert!(listing["spec"]["ports"][0]["targetPort"].is_string());
+
+    let subset = &bench.api.get(&in_a(Kind::ENDPOINTS, "shop-exported")).unwrap()["subsets"][0];
+    assert_eq!(subset["ports"][0]["appProtocol"], port["appProtocol"]);
+    assert_eq!(subset["addresses"][0]["hostname"], "shop-0");
+    assert_eq!(subset["addresses"][0]["targetRef"]["uid"], bench.api.get(&pod).unwrap()["metadata"]["uid"]);
+    assert_quiet(&mut bench);
+
+    change(&mut bench, &in_a(Kind::Service, "shop"), json!({ "ports": [port, { "name": "p2", "port": 2 }] }));
+    assert_eq!(bench.api.annotation(&name, "prometheus.io/scrape"), None);
+}
+
+#[test]
+fn a_headless_export_gets_a_warning() {
+    let (mut bench, main) = linked();
+    let members = service(&mut bench, "a", "members", "None", 1);
+    change(&mut bench, &main, json!({ "exportedServices": ["members"] }));
+
+    assert_warning(&bench, &members, "SRV records of Service members-exported");
+    assert_linked(&bench, &main, "True");
+}
