@@ -185,7 +185,7 @@ fields! {
         pub access: VpcAccess,
         /// Connects a custom VPC to Services and clients of the default VPC.
         pub service_link: Option<ServiceLink>,
-        /// The VPC's Services that the clients in serviceLink.exportTo may reach, each as NAMESPACE/NAME.
+        /// The VPC's Services that the clients in serviceLink.exportTo may reach, each as NAMESPACE/NAME or NAMESPACE/*.
         #[schemars(length(max = 8192))]
         pub exported_services: Vec<String>,
         /// Limits the traffic of the VPC's router on each external network.

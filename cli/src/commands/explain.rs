@@ -262,10 +262,11 @@ fn service_link(cluster: &Cluster, object: &Object, metadata: &ObjectMeta, lines
     let texts = |list: &Value| Vec::from_iter(items(list).filter_map(Value::as_str).map(String::from));
     let settings = &vpc["spec"]["serviceLink"];
     let exported = texts(&vpc["spec"]["exportedServices"]);
+    let whole_namespace = format!("{}/*", metadata.namespace.as_deref().unwrap_or_default());
     if object.kind() != "Service" {
         lines.push(("Shared", texts(&settings["sharedServices"]).join(", ")));
         lines.push(("Exported", exported.join(", ")));
-    } else if exported.contains(&metadata.full_name()) {
+    } else if exported.contains(&metadata.full_name()) || exported.contains(&whole_namespace) {
         lines.push(("Exported", format!("Service {}{EXPORT_SUFFIX} lists its pods", metadata.name())));
     } else {
         lines.push(("Exported", "no; only its own network reaches it".into()));

@@ -23,6 +23,10 @@ pub(super) fn network() -> Definition {
         "must be one CIDR per family, such as 10.1.0.0/24,fd00:1::/64",
     );
     let role = text().only_keywords(&["Primary", "Secondary"]).default("Primary");
+    let export = text().max_length(63).shaped(
+        &format!("{LABEL}|[*]"),
+        "must consist of lower-case letters, digits and inner dashes, or be *",
+    );
     let spec = object([
         ("cidr", cidr.about("One CIDR per family, comma separated.").immutable()),
         ("join", reference().about("NAMESPACE/NAME of a shared network, instead of cidr.").immutable()),
@@ -37,10 +41,10 @@ pub(super) fn network() -> Definition {
         ("peers", list(reference()).max_items(16).set().about("NAMESPACE/NAME of networks to route to.")),
         (
             "exportedServices",
-            list(label())
+            list(export)
                 .max_items(64)
                 .set()
-                .about("The namespace's Services that the clients of its class may reach."),
+                .about("The namespace's Services that the clients of its class may reach, or * for all."),
         ),
     ])
     .rule("has(self.cidr) != has(self.join)", "set either cidr or join")

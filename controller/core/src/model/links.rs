@@ -48,6 +48,8 @@ pub(crate) enum Link {
     KnownMtus(Arc<str>),
     /// A Service or workload in kube-system with the [`CLUSTER_DNS_LABEL`].
     ClusterDns,
+    /// The namespace of a Service that a user wrote and that can have endpoints.
+    ServiceIn(Arc<str>),
     /// A name in OVN, where dashes and dots are the same.
     DotForm(Arc<str>),
     // The constants and functions below describe the remaining variants.
@@ -197,6 +199,9 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
                 );
             }
             links.extend(spec.external_ips.iter().chain(&spec.ingress_ips).copied().map(Link::Address));
+            if !spec.is_alias && !spec.ports.is_empty() && !spec.labels.contains_key(keys::EXPORT_OF_LABEL) {
+                links.push(Link::ServiceIn(meta.namespace.clone()));
+            }
             let mut node_ports = spec.ports.iter().filter_map(|port| port.on_node);
             links.extend(
                 node_ports.any(|port| !ServiceSpec::NODE_PORTS.contains(&port)).then_some(UNUSUAL_NODE_PORT),

@@ -145,7 +145,7 @@ fn webhook(server: &mut OnNode<'_>, tenant: &str, folder: &Path) -> Result<()> {
     let program = Program::start(&host(cluster, tenant, "web")?, python.current_dir(folder))?;
     let spec = json!({ "selector": { "app": "web" }, "ports": [{ "port": 443, "targetPort": 8443 }] });
     create(cluster, ("v1", "Service"), tenant, "hook", spec)?;
-    edit(cluster, tenant, "tnet/main", json!({ "exportedServices": ["web", "hook"] }))?;
+    edit(cluster, tenant, "tnet/main", json!({ "exportedServices": ["*"] }))?;
     server.relay((probe::cluster_ips(lab, tenant, "hook")?[0], 443).into())?;
     let bundle = capture(command("base64", ["-w0"]).arg(lab.path("pki/ca.crt")))?;
     let configuration = json!({

@@ -22,7 +22,7 @@ use crate::model::watched::{NamedPort, Parsed, Protocol, ServiceSpec};
 
 /// The most ports of a link's Services, and of their endpoints. They bound what a tenant adds to the default VPC and to
 /// the link's node.
-const MOST_SERVICE_PORTS: usize = 128;
+pub(super) const MOST_SERVICE_PORTS: usize = 128;
 const MOST_ENDPOINT_PORTS: usize = 1024;
 /// The most addresses of former endpoints whose connections a link keeps. It bounds an annotation of its Vip.
 const MOST_FORMER_ENDPOINTS: usize = 1024;

@@ -173,7 +173,8 @@ fn build(view: &dyn View, vpc: &Vpc, fields: &VpcFields, facts: &mut Facts) -> O
     let mut state = State { ready: Ok(()), settings: Vec::new(), exports: Vec::new() };
     match open(view, vpc, fields, &mut generated, facts) {
         Ok(link) => {
-            state.ready = serve(&link, &fields.exported_services, &mut state, &mut generated, facts);
+            let exported = settings::expand_exports(view, &fields.exported_services);
+            state.ready = serve(&link, &exported, &mut state, &mut generated, facts);
             generated.prune(facts);
         }
         Err(problem) => {

@@ -2,11 +2,13 @@
 
 use crds::spec::{ServiceLink, VpcFields};
 
+use super::exports::MOST_SERVICE_PORTS;
 use super::{clients, dns, placement, shared};
 use crate::compile::report::{self, Outcome, Problem, found, invalid, problem};
 use crate::compile::rows::{self, NOT_YET};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
+use crate::model::links::Link;
 use crate::model::validate::accepted;
 use crate::model::watched::{Object, Parsed, ServiceSpec, Vpc};
 
@@ -30,7 +32,8 @@ pub(in crate::compile) fn check(view: &dyn View, settings: &ServiceLink) -> Outc
 pub(in crate::compile) fn review(view: &dyn View, vpc: &Vpc, facts: &mut Facts) {
     let fields = &vpc.spec.added;
     let mut found: Vec<_> = fields.service_link.iter().flat_map(|link| problems(view, link)).collect();
-    let exports = fields.exported_services.iter().map(|entry| service(view, "exportedServices", entry));
+    let named = fields.exported_services.iter().filter(|entry| whole_namespace(entry).is_none());
+    let exports = named.map(|entry| service(view, "exportedServices", entry));
     found.extend(exports.filter_map(Result::err).filter(Problem::is_invalid));
 
     for problem in found {
@@ -67,6 +70,28 @@ pub(super) fn service<'a>(view: &'a dyn View, field: &str, entry: &str) -> Outco
         Some((namespace, name)) => found(view.stores().find(namespace, name), "Service", entry.trim()),
         None => invalid(format!("{field}: {entry:?} is not of the form NAMESPACE/NAME")),
     }
+}
+
+/// Replaces each `NAMESPACE/*` with that namespace's Services, the oldest first, so that a new one displaces none of them.
+pub(super) fn expand_exports(view: &dyn View, entries: &[String]) -> Vec<String> {
+    let mut names = Vec::new();
+    for entry in entries {
+        let Some(namespace) = whole_namespace(entry) else {
+            names.push(entry.clone());
+            continue;
+        };
+
+        let services = view.stores().linked::<Parsed<ServiceSpec>>(Link::ServiceIn(namespace.into()));
+        // One more than can fit, which is then reported.
+        let services = services.take(MOST_SERVICE_PORTS + 1);
+        names.extend(services.map(|service| format!("{namespace}/{}", service.meta.name)));
+    }
+    names
+}
+
+/// Parses `NAMESPACE/*`.
+fn whole_namespace(entry: &str) -> Option<&str> {
+    entry.trim().strip_suffix("/*").filter(|namespace| is_label(namespace))
 }
 
 /// Parses `NAMESPACE/NAME`.

@@ -54,3 +54,32 @@ fn a_headless_export_gets_a_warning() {
     assert_warning(&bench, &members, "SRV records of Service members-exported");
     assert_linked(&bench, &main, "True");
 }
+
+#[test]
+fn a_star_exports_the_present_and_later_services_of_one_namespace() {
+    let listings = |bench: &Bench| -> Vec<String> {
+        let names =
+            bench.api.names(Kind::Service).into_iter().map(|it| format!("{}/{}", it.namespace, it.name));
+        names.filter(|name| name.ends_with("-exported")).collect()
+    };
+    let (mut bench, main) = linked();
+    change(&mut bench, &main, json!({ "exportedServices": ["*"] }));
+
+    let later = service(&mut bench, "a", "later", "10.96.0.3", 1);
+    service(&mut bench, "b", "foreign", "10.96.0.4", 1);
+    service(&mut bench, "a", "no-ports", "None", 0);
+    add(
+        &mut bench,
+        &in_a(Kind::Service, "alias"),
+        json!({ "type": "ExternalName", "ports": [{ "port": 1 }] }),
+    );
+    assert_quiet(&mut bench);
+    assert_eq!(listings(&bench), ["a/later-exported", "a/shop-exported"]);
+    assert_linked(&bench, &main, "True");
+
+    delete(&mut bench, &later);
+    service(&mut bench, "a", "large", "10.96.0.5", 128);
+    assert_quiet(&mut bench);
+    assert_eq!(listings(&bench), ["a/shop-exported"]);
+    assert_linked(&bench, &main, "QuotaExceeded Service a/large");
+}
