@@ -11,6 +11,7 @@ use super::history::History;
 use super::parties::Party;
 use crate::compile::rows::DEFAULT_TIER;
 use crate::compile::service_link::dns;
+use crate::compile::service_link::shared_ports::{Coverage, SharedPort};
 use crate::compile::{admin_policy, domain_names, own_node, policy};
 use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::resource::Resource;
@@ -27,6 +28,8 @@ pub(super) struct Seen<'a> {
     pub(super) egress: bool,
     /// The destination is the DNS address of a service link.
     pub(super) to_link_dns: bool,
+    /// The destination, if it is a Service behind such a link.
+    pub(super) shared_port: Option<SharedPort>,
     /// The source and the destination.
     pub(super) parties: [Party<'a>; 2],
     pub(super) port: Option<(Protocol, u16)>,
@@ -110,7 +113,10 @@ impl Seen<'_> {
     fn of_policy(&self, object: &ObjectRef, spec: &PolicySpec) -> Option<Candidate> {
         let rules = if self.egress { &spec.egress } else { &spec.ingress }.as_ref()?;
         let is_lax = self.port.is_none() && spec.lax.unwrap_or(self.world.config().np_lax);
-        let (priority, action) = match rules.iter().any(|rule| self.matches(rule)) {
+        let allows_endpoints = self.shared_port.as_ref().is_some_and(|port| {
+            port.coverage(self.world.stores(), &rules.iter().collect::<Vec<_>>()) == Coverage::All
+        });
+        let (priority, action) = match allows_endpoints || rules.iter().any(|rule| self.matches(rule)) {
             true => (policy::ALLOW, Action::Allow),
             false if !self.egress && self.is_exempt() => (policy::NODE, Action::Allow),
             false if is_lax || self.is_exempt() => return None,
@@ -154,8 +160,7 @@ impl Seen<'_> {
         let Party { ip, node, .. } = self.remote();
         match peer {
             Peer::Pods(selector) => self.selects(selector, self.remote()),
-            Peer::Cidrs(nets) => nets.iter().any(|net| net.contains(ip)),
-            Peer::Block(net, except) => net.contains(ip) && !except.iter().any(|net| net.contains(ip)),
+            Peer::Cidrs(_) | Peer::Block(..) => peer.has_address(*ip),
             Peer::Nodes(labels) => node.is_some_and(|node| labels.matches(&node.meta.labels)),
             Peer::Domains(names) => names.iter().any(|name| {
                 let resolver = self.world.stores().find("", &name.resolver);

@@ -124,6 +124,10 @@ impl Core {
             node,
             egress: connection.egress,
             to_link_dns: far_end.is_dns,
+            shared_port: far_end
+                .shared_ports
+                .into_iter()
+                .find(|it| port == Some((it.protocol, it.vip.port()))),
             parties,
             port,
         };

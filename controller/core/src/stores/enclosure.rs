@@ -103,6 +103,19 @@ impl<'a> StoreReader<'a> {
         self.stores.enclosure.subnets.get(namespace.clone())
     }
 
+    /// Whether a policy's selector matches a pod in any network. `port` is the number of its named port, if it has one.
+    pub(crate) fn selects(
+        self,
+        selector: &PodSelector,
+        namespace: &Arc<str>,
+        pod: &Arc<str>,
+        port: Option<u16>,
+    ) -> bool {
+        let name = (namespace.clone(), pod.clone());
+        self.record(StoreKey::Memberships(name.clone()));
+        self.stores.selection.test(selector, &name).contains(&port)
+    }
+
     /// The selectors of a network that match a pod, each with the number that the pod gives its named port.
     pub(crate) fn network_selectors(
         self,

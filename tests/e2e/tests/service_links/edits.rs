@@ -19,7 +19,7 @@ use lab::checks::service_links::start_tenants;
 use lab::kube_proxy::{self, Mode};
 use serde_json::json;
 
-use super::{ECHO, closed, create, echo, edit, edit_link, exported_at, host, says, with_class};
+use super::{ECHO, ECHO_TARGET, closed, create, echo, edit, edit_link, exported_at, host, says, with_class};
 
 const POLICY: (&str, &str) = ("networking.k8s.io/v1", "NetworkPolicy");
 
@@ -74,6 +74,7 @@ impl<'a> Stage<'a> {
         create(self.cluster, POLICY, "acme", "only-dns", spec)?;
         self.expect(None, None)?;
         self.lookup("echo.acme.svc.cluster.local.", &self.exported[0].to_string())?;
+        self.policy_of_a_chart()?;
         let blocks = |ips: &[IpAddr]| {
             Vec::from_iter(ips.iter().map(|ip| json!({ "ipBlock": { "cidr": format!("{ip}/{}", if ip.is_ipv4() { 32 } else { 128 }) } })))
         };
@@ -84,6 +85,30 @@ impl<'a> Stage<'a> {
         self.expect(Some("platform/a"), Some("acme/a"))?;
         host(self.cluster, "acme", "web")?.expect((self.exported[0], ECHO), None)?;
         self.cluster.kubectl(&["-n", "acme", "delete", "netpol", "--all"]).map(drop)
+    }
+
+    /// It names the platform's namespace and the ports of endpoints, as it would in the default network.
+    fn policy_of_a_chart(&self) -> Result<()> {
+        let cluster = self.cluster;
+        let api = SocketAddr::new(probe::cluster_ips(&cluster.lab, "default", "kubernetes")?[0], 443);
+        closed(&self.acme, &[api])?;
+
+        let platform = json!([{ "namespaceSelector": { "matchLabels": { "kubernetes.io/metadata.name": "platform" } } }]);
+        let egress =
+            json!([{ "to": platform, "ports": [{ "port": ECHO_TARGET }] }, { "ports": [{ "port": 6443 }] }]);
+        let spec = json!({ "podSelector": {}, "ingress": [{ "from": platform }], "egress": egress });
+        create(cluster, POLICY, "acme", "chart", spec)?;
+        self.expect(Some("platform/a"), None)?;
+        self.acme.run(|| Ok(TcpStream::connect_timeout(&api, Duration::from_secs(5))?))?;
+        says(
+            cluster,
+            "explain netpol acme/chart",
+            &["no selector matches the clients in namespace platform"],
+        )?;
+        says(cluster, "trace acme/a svc/platform/echo --brief", &["acme/chart", "delivered"])?;
+
+        cluster.kubectl(&["-n", "acme", "delete", "netpol", "chart"])?;
+        self.expect(None, None)
     }
 
     /// nginx and Envoy keep one socket for DNS, whose flow has to follow the server's pod.

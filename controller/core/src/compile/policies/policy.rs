@@ -1,7 +1,7 @@
 //! A NetworkPolicy: its port group, ACLs and log meters.
 //!
-//! The ACLs depend on no pod's labels or addresses. Pods put themselves into port groups and
-//! address sets ([`crate::compile::selected`]), in the transaction that creates their port.
+//! The ACLs depend on no pod's labels or addresses, apart from the endpoints of shared Services. Pods put themselves
+//! into port groups and address sets ([`crate::compile::selected`]), in the transaction that creates their port.
 
 use std::sync::Arc;
 
@@ -11,6 +11,8 @@ use ovsdb::Value;
 
 use crate::compile::acl::{self, ALL_PORTS, Addresses, Direction, Rule};
 use crate::compile::rows::{self, DEFAULT_TIER};
+use crate::compile::service_link::policy_peers;
+use crate::compile::service_link::shared_ports::{self, Coverage};
 use crate::compile::view::View;
 use crate::compile::{audit, domain_names, meters, peer_sets, policy_gaps, service_link};
 use crate::model::block_list::{BlockList, SET_SIZE};
@@ -53,6 +55,9 @@ pub(in crate::compile) fn compile(view: &dyn View, namespace: &Arc<str>, name: &
         let mut clients = spec.ingress.iter().flatten().flat_map(PolicyRule::pods);
         let only = (!clients.any(PodSelector::crosses_namespaces)).then_some(namespace);
         policy_gaps::without_load_balancers(view, (&object, &spec.uid), only, &mut facts);
+    }
+    for message in policy_peers::unmatched(view, namespace, spec) {
+        rows::warning(&mut facts, &object, &spec.uid, policy_gaps::REASON, &message);
     }
     if audit::applies(view, (&object, spec), &mut facts) {
         return facts;
@@ -219,6 +224,13 @@ impl Policy<'_> {
             }
             self.refused.extend((!complete).then(|| format!("{}[{index}]", direction.name())));
         }
+        if direction == Direction::Egress {
+            for (index, matching) in self.shared_services(rules, first) {
+                if acls.iter().all(|(_, _, other)| *other != matching) {
+                    acls.push((ALLOW, format!("{prefix}/IP/{index}"), matching));
+                }
+            }
+        }
         let meter = self.spec.log_drops.then(|| self.meter(direction)).flatten();
         for (priority, name, matching) in acls {
             let allows = matches!(priority, ALLOW | UNBLOCKED);
@@ -238,6 +250,57 @@ impl Policy<'_> {
                 .whole("meter", Value::optional(meter.as_deref().filter(|_| log)))
                 .add(&mut self.facts);
         }
+    }
+
+    /// The matches of the shared Services whose endpoints the egress rules allow, each with the first of those rules.
+    fn shared_services(&mut self, rules: &[PolicyRule], first: usize) -> Vec<(usize, String)> {
+        let view = self.view;
+        let stores = view.stores();
+        let in_budget =
+            rules.iter().enumerate().filter(|(index, _)| self.verdict.rules.contains(&(first + index)));
+        let (indexes, rules): (Vec<_>, Vec<_>) = in_budget.unzip();
+        if rules.is_empty() {
+            return Vec::new();
+        }
+
+        let mut matches = Vec::new();
+        for port in policy_peers::vpcs(view, &self.object.namespace)
+            .iter()
+            .flat_map(|vpc| shared_ports::of(view, vpc))
+        {
+            if rules.iter().any(|rule| port.is_named_by(stores, rule)) {
+                continue;
+            }
+            let Some(at) = rules.iter().position(|rule| port.coverage(stores, &[rule]) != Coverage::None)
+            else {
+                continue;
+            };
+
+            if port.coverage(stores, &rules) == Coverage::All {
+                matches.extend(
+                    port.traffic().matches().into_iter().map(|(_, matching)| (indexes[at], matching)),
+                );
+            } else {
+                let message = format!(
+                    "this policy allows only some endpoints of Service {}/{}, and a service link cannot tell them apart; \
+                     allow all of them, or the ClusterIP",
+                    port.namespace, port.service
+                );
+                rows::warning(&mut self.facts, &self.object, &self.spec.uid, policy_gaps::REASON, &message);
+            }
+        }
+        matches.retain(|(_, matching)| self.may_write(Direction::Egress, ALLOW, matching));
+        matches
+    }
+
+    /// Over its budget, a policy keeps only the ACLs that are in force.
+    fn may_write(&self, direction: Direction, priority: i64, matching: &str) -> bool {
+        let Some(in_force) = &self.verdict.only else { return true };
+        let group = &self.group;
+        let matching = direction.of_group(group, matching);
+        let key =
+            rows::acl_key(group.table, &group.key, direction.column(), DEFAULT_TIER, priority, &matching);
+        in_force.contains(&without_domains(&key))
     }
 
     /// Adds the address sets of a block list's exceptions, and returns the matches of the peers in them.
@@ -277,14 +340,8 @@ impl Policy<'_> {
                 .collect()
         };
         let mut matches = expand(&self.domains);
-        let Some(in_force) = &self.verdict.only else { return (matches, true) };
-        let is_in_force = |(_, matching): &(Option<Family>, String)| {
-            let group = &self.group;
-            let matching = direction.of_group(group, matching);
-            let key =
-                rows::acl_key(group.table, &group.key, direction.column(), DEFAULT_TIER, priority, &matching);
-            in_force.contains(&without_domains(&key))
-        };
+        let is_in_force =
+            |(_, matching): &(Option<Family>, String)| self.may_write(direction, priority, matching);
         // Where a long list is split depends on the number of domains, which may have changed by one.
         let was_in_force_with = |count: usize| {
             count > 0

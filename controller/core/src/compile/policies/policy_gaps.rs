@@ -11,7 +11,7 @@ use crate::model::links::WITHOUT_LOAD_BALANCERS;
 use crate::model::projected::SubnetView;
 use crate::model::watched::{Parsed, PolicySpec};
 
-const REASON: &str = "PolicyDegraded";
+pub(super) const REASON: &str = "PolicyDegraded";
 
 /// Warns if a policy may concern pods whose node, not OVN, translates ClusterIPs for them. With a `namespace`, it
 /// concerns only the pods in that one.

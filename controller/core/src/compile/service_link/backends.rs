@@ -13,6 +13,14 @@ pub(super) struct Backend<'a> {
     pub(super) place: Place,
 }
 
+impl Backend<'_> {
+    /// Where it serves a port of a VIP, if it does.
+    pub(super) fn target(&self, vip: IpAddr, port: &NamedPort) -> Option<SocketAddr> {
+        let same = self.ports.iter().find(|it| it.name == port.name && it.protocol == port.protocol)?;
+        (self.endpoint.ip.is_ipv4() == vip.is_ipv4()).then(|| SocketAddr::new(self.endpoint.ip, same.port))
+    }
+}
+
 /// Where an endpoint is, as seen from one VPC.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Place {
@@ -52,14 +60,8 @@ pub(super) fn of<'a>(view: &'a dyn View, service: &Parsed<ServiceSpec>, vpc: &st
 /// The ready backends of a VIP, or the draining ones if none is ready.
 pub(super) fn serving(backends: &[Backend<'_>], vip: IpAddr, port: &NamedPort) -> BTreeSet<SocketAddr> {
     let targets = |is_usable: fn(&Endpoint) -> bool| -> BTreeSet<SocketAddr> {
-        let usable =
-            backends.iter().filter(|it| it.endpoint.ip.is_ipv4() == vip.is_ipv4() && is_usable(it.endpoint));
-        let target = |backend: &Backend<'_>| {
-            let same =
-                backend.ports.iter().find(|it| it.name == port.name && it.protocol == port.protocol)?;
-            Some(SocketAddr::new(backend.endpoint.ip, same.port))
-        };
-        usable.filter_map(target).collect()
+        let usable = backends.iter().filter(|backend| is_usable(backend.endpoint));
+        usable.filter_map(|backend| backend.target(vip, port)).collect()
     };
     let ready = targets(|endpoint| endpoint.ready);
     if ready.is_empty() { targets(|endpoint| endpoint.draining) } else { ready }

@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use crds::keys;
 use crds::service_link::{ExportedPort, INNER_ADDRESSES, SUBNET, VIP_PREFIX};
 
+use super::shared_ports::{self, SharedPort};
 use super::{dns, settings, shared};
 use crate::compile::view::View;
 use crate::model::watched::Vip;
@@ -17,6 +18,8 @@ pub(crate) struct FarEnd {
     pub(crate) service: Option<String>,
     /// It stands for the cluster's DNS.
     pub(crate) is_dns: bool,
+    /// The ports of a shared Service that have this address and number.
+    pub(crate) shared_ports: Vec<SharedPort>,
 }
 
 /// `vpc` is where the address was seen. `port` is set if it is the connection's destination.
@@ -32,7 +35,7 @@ pub(crate) fn find(view: &dyn View, vpc: &str, ip: IpAddr, port: Option<u16>) ->
                 serde_json::from_str(annotations.get(keys::SERVICE_LINK_PORTS)?).ok()?;
             Some(ports.into_iter().find(|it| it.target == SocketAddr::new(ip, port))?.service)
         });
-        return Some(FarEnd { vpc: vip.strip_prefix(VIP_PREFIX)?.into(), service, is_dns: false });
+        return Some(FarEnd { vpc: vip.strip_prefix(VIP_PREFIX)?.into(), service, ..FarEnd::default() });
     }
     let link = settings::of(view, vpc)?.1.service_link?;
     let has_address =
@@ -40,5 +43,8 @@ pub(crate) fn find(view: &dyn View, vpc: &str, ip: IpAddr, port: Option<u16>) ->
     let service = link.shared_services.iter().map(|entry| entry.trim()).find(has_address).map(String::from);
     let is_dns = port == Some(dns::PORT) && dns::peers::addresses(view, vpc).contains(&ip);
     let crosses = is_dns || service.is_some() || INNER_ADDRESSES.contains(&ip);
-    crosses.then(|| FarEnd { vpc: default.to_string(), service, is_dns })
+
+    let mut shared_ports = if service.is_some() { shared_ports::of(view, vpc) } else { Vec::new() };
+    shared_ports.retain(|it| it.vip.ip() == ip && Some(it.vip.port()) == port);
+    crosses.then(|| FarEnd { vpc: default.to_string(), service, is_dns, shared_ports })
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crds::service_link::SUBNET;
 
-use super::backends::{self, Place};
+use super::backends::{self, Backend, Place};
 use super::balancers::LinkBalancer;
 use super::{Link, settings};
 use crate::compile::report::{Outcome, Problem, conflict, problem};
@@ -60,17 +60,23 @@ pub(super) fn attach(link: &Link<'_>, vips: &mut BTreeSet<IpAddr>, facts: &mut F
     link.settings.shared_services.iter().filter_map(|entry| attach(entry).err()).collect()
 }
 
-/// The unit of [`SharedUnit::SharedService`].
-pub(in crate::compile) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>, facts: &mut Facts) {
-    let Some(service) = view.stores().get::<Parsed<ServiceSpec>>(namespace, name) else { return };
+/// The endpoints to which links may lead.
+pub(super) fn backends<'a>(view: &'a dyn View, service: &Parsed<ServiceSpec>) -> Vec<Backend<'a>> {
     let links = steering::cidrs(view, SUBNET);
-    let restricted = view.stores().is_restricted(namespace);
+    let restricted = view.stores().is_restricted(&service.meta.namespace);
     let mut backends = backends::of(view, service, &view.config().cluster_router);
     backends.retain(|backend| match backend.place {
         Place::Inside => true,
         Place::Elsewhere => false,
         Place::Unknown => !restricted && !links.iter().any(|net| net.contains(&backend.endpoint.ip)),
     });
+    backends
+}
+
+/// The unit of [`SharedUnit::SharedService`].
+pub(in crate::compile) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>, facts: &mut Facts) {
+    let Some(service) = view.stores().get::<Parsed<ServiceSpec>>(namespace, name) else { return };
+    let backends = backends(view, service);
     for port in &service.spec.ports {
         for ip in service.spec.cluster_ips.iter().copied() {
             let targets = backends::serving(&backends, ip, port);

@@ -51,9 +51,9 @@ impl Payload for Namespace {
         &self.meta
     }
 
-    /// Policies read the labels of kube-system, to find out whether they select the cluster's DNS.
+    /// Policies read the labels, to find out whether they select the other side of a service link.
     fn same_input(&self, other: &Self) -> bool {
-        &*self.meta.name != "kube-system" || self.meta.labels == other.meta.labels
+        self.meta.labels == other.meta.labels
     }
 }
 

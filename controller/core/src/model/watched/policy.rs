@@ -1,5 +1,6 @@
 //! The view of a NetworkPolicy.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use ipnet::IpNet;
@@ -43,6 +44,17 @@ pub(crate) enum Peer {
     Block(IpNet, Box<[IpNet]>),
     Nodes(Labels),
     Domains(Vec<DomainName>),
+}
+
+impl Peer {
+    /// Whether it consists of CIDRs, and they contain the address.
+    pub(crate) fn has_address(&self, ip: IpAddr) -> bool {
+        match self {
+            Self::Cidrs(nets) => nets.iter().any(|net| net.contains(&ip)),
+            Self::Block(net, except) => net.contains(&ip) && !except.iter().any(|net| net.contains(&ip)),
+            Self::Pods(_) | Self::Nodes(_) | Self::Domains(_) => false,
+        }
+    }
 }
 
 /// A domain name in a cluster-wide policy.
