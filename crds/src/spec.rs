@@ -201,6 +201,12 @@ fields! {
         pub export_to: ExportClients,
         /// The DNS server. A Vpc has one if this is set, even to {}. A TenantNetwork has one unless its dns is false.
         pub dns: Option<LinkDns>,
+        /// Lets pods open connections to hosts outside the cluster, with the address of the link's node.
+        pub nat_outgoing: bool,
+        /// Further destinations that natOutgoing does not reach, such as your internal networks.
+        #[serde(rename = "blockedCIDRs")]
+        #[schemars(length(max = 64))]
+        pub blocked_cidrs: Vec<String>,
         /// The nodes that may carry the link's traffic. The default prefers those without OVN's databases.
         #[schemars(schema_with = "derived::selector")]
         pub node_selector: Option<LabelSelector>,

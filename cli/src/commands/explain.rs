@@ -266,6 +266,10 @@ fn service_link(cluster: &Cluster, object: &Object, metadata: &ObjectMeta, lines
     if object.kind() != "Service" {
         lines.push(("Shared", texts(&settings["sharedServices"]).join(", ")));
         lines.push(("Exported", exported.join(", ")));
+        if settings["natOutgoing"] == true {
+            lines.push(("Outside", format!("through node {}", link.node)));
+            lines.push(("Blocked", texts(&settings["blockedCIDRs"]).join(", ")));
+        }
     } else if exported.contains(&metadata.full_name()) || exported.contains(&whole_namespace) {
         lines.push(("Exported", format!("Service {}{EXPORT_SUFFIX} lists its pods", metadata.name())));
     } else {

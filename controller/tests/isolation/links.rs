@@ -1,5 +1,5 @@
-//! Random histories of shared and exported Services, in both families. A real switch must deliver exactly what the
-//! settings grant. ovn-trace would not do, since a link depends on connection tracking.
+//! Random histories of shared and exported Services and of `natOutgoing`, in both families. A real switch must deliver
+//! exactly what the settings grant. ovn-trace would not do, since a link depends on connection tracking.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -18,7 +18,10 @@ const NAMESPACES: [&str; 5] = ["one", "two", "red", "blue", "peer"];
 const DEFAULT: [&str; 2] = ["one", "two"];
 const LINKED: [&str; 2] = ["red", "blue"];
 const CIDRS: &str = "10.16.0.0/16,fd00:16::/112";
+const PEER_CIDRS: &str = "10.17.0.0/16,fd00:17::/112";
 const NODE: &str = "node-n1";
+/// Hosts outside the cluster. Packets for them leave through the node's port.
+const OUTSIDE: [&str; 2] = ["198.51.100.7:8080", "[2001:db8::7]:8080"];
 
 /// The sending port, the receiving port, and whether it is IPv6.
 type Delivery = (String, String, bool);
@@ -45,12 +48,7 @@ async fn start(rig: &Rig) -> Cluster<'_> {
     for (name, cidrs, table, spec) in [
         ("red", CIDRS, "", json!({ "vpcPeerings": peering("peer", 1) })),
         ("blue", CIDRS, "other", json!({})),
-        (
-            "peer",
-            "10.17.0.0/16,fd00:17::/112",
-            "",
-            json!({ "vpcPeerings": peering("red", 2), "staticRoutes": routes }),
-        ),
+        ("peer", PEER_CIDRS, "", json!({ "vpcPeerings": peering("red", 2), "staticRoutes": routes })),
     ] {
         objects.push(object("Vpc", "", name, spec));
         let spec = json!({ "vpc": name, "cidrBlock": cidrs, "namespaces": [name], "routeTable": table });
@@ -83,14 +81,20 @@ fn configure(rig: &Rig, mix: &mut Mix, vpc: &str) -> BTreeSet<Delivery> {
     let [shared, exported, clients] =
         [50, 70, 50].map(|percent| Vec::from_iter(NAMESPACES.into_iter().filter(|_| mix.chance(percent))));
     let nodes = mix.chance(50);
+    let outside = mix.chance(70);
     let services = |namespaces: &[&str]| Vec::from_iter(namespaces.iter().map(|name| format!("{name}/p")));
-    let link = json!({ "sharedServices": services(&shared), "exportTo": { "namespaces": clients, "hostNetwork": nodes } });
+    // Without a route to `peer`, its addresses would be those of outside hosts.
+    let link = json!({
+        "sharedServices": services(&shared), "exportTo": { "namespaces": clients, "hostNetwork": nodes },
+        "natOutgoing": outside, "blockedCIDRs": PEER_CIDRS.split(',').collect::<Vec<_>>(),
+    });
     let spec = json!({ "serviceLink": link, "exportedServices": services(&exported) });
     println!("{vpc}: {spec}");
     rig.api.patch(&format!("{API}/vpcs/{vpc}"), json!({ "spec": spec }));
     let in_default =
         |names: Vec<&'static str>| names.into_iter().filter(|name| DEFAULT.contains(name)).map(port);
     let mut pairs = Vec::from_iter(in_default(shared).map(|server| (port(vpc), server)));
+    pairs.extend(outside.then(|| (port(vpc), NODE.into())));
     if exported.contains(&vpc) {
         pairs.extend(in_default(clients).chain(nodes.then(|| NODE.into())).map(|client| (client, port(vpc))));
     }
@@ -100,7 +104,7 @@ fn configure(rig: &Rig, mix: &mut Mix, vpc: &str) -> BTreeSet<Delivery> {
         .collect()
 }
 
-/// Every VIP that OVN has, and another port of those and of all other addresses.
+/// Every VIP that OVN has, and another port of those and of all other addresses, and the outside hosts.
 fn targets(rig: &Rig, ports: &[Port]) -> BTreeSet<SocketAddr> {
     let replica = rig.database.dump("OVN_Northbound").unwrap();
     let served = replica.rows("Load_Balancer").flat_map(|row| row.get("vips").unwrap().map_strings());
@@ -109,9 +113,11 @@ fn targets(rig: &Rig, ports: &[Port]) -> BTreeSet<SocketAddr> {
         .iter()
         .flat_map(|port| &port.end.ips)
         .flat_map(|ips| ips.split(','))
+        .chain(["192.0.2.1", "169.254.20.10"])
         .map(|ip| ip.parse().unwrap());
     let others = hosts.chain(served.iter().map(SocketAddr::ip)).chain(crds::service_link::INNER_ADDRESSES);
-    &served | &others.map(|ip| SocketAddr::new(ip, 10_250)).collect()
+    &served
+        | &others.map(|ip| SocketAddr::new(ip, 10_250)).chain(OUTSIDE.map(|it| it.parse().unwrap())).collect()
 }
 
 /// The SYNs of a port. Their DSCP names the step and the sender, since a link changes addresses and ports.

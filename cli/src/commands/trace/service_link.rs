@@ -50,6 +50,18 @@ fn router_port(cluster: &Cluster, router: &str, switch: &str) -> Result<Port> {
     Ok(port)
 }
 
+fn mac(port: &Port) -> Option<String> {
+    Some(port.annotation(keys::MAC_ADDRESS).to_owned())
+}
+
+/// Whether a link's router neither balances, rejects nor drops a packet.
+fn is_forwarded_unchanged(steps: &[Step]) -> bool {
+    let mut deciding = steps.iter().take_while(|step| step.stage != "lr_in_arp_resolve");
+    deciding.all(|step| {
+        !drops(step) && !step.actions.contains("reject") && logical::backends(&step.actions).is_empty()
+    })
+}
+
 /// The way through one link, in the packet's direction.
 pub(super) struct Crossing {
     vpc: String,
@@ -90,7 +102,6 @@ impl Crossing {
         raw: &mut String,
     ) -> Result<Option<Packet<'_>>> {
         let [near, entrance, exit, far] = &self.ports;
-        let mac = |port: &Port| Some(port.annotation(keys::MAC_ADDRESS).to_owned());
         let near = &Port { logical: entrance.name.clone(), ..near.clone() };
         let mut packet =
             Packet::new(cluster, near, outcome.received.to, outcome.received.protocol, mac(entrance))?;
@@ -101,7 +112,11 @@ impl Crossing {
             logical::run_from(cluster, &format!("{ROUTER_PREFIX}{}", self.vpc), &microflow, "new", &[])?;
         *raw += &trace;
         let place = format!("service link on node {}", exit.node);
-        match self.backend(&packet, &logical::parse(&trace)) {
+        let steps = logical::parse(&trace);
+        if !self.inbound && is_forwarded_unchanged(&steps) {
+            return self.leave(cluster, &packet, &place, outcome, raw);
+        }
+        match self.backend(&packet, &steps) {
             Ok((backend, protocol)) => {
                 let next = Packet::new(cluster, exit, backend, protocol, mac(far))?;
                 let detail = format!("{place}: backend {}, SNAT to {}", next.destination(), next.from);
@@ -109,12 +124,46 @@ impl Crossing {
                 Ok(Some(next))
             }
             Err(cause) => {
-                outcome.hops.push(Hop::new("Vpc", &self.vpc, place));
-                outcome.verdict = Verdict::Dropped;
-                outcome.summary = format!("dropped by the service link of Vpc {}: {cause}", self.vpc);
+                self.report_drop(&place, &cause, outcome);
                 Ok(None)
             }
         }
+    }
+
+    /// The same for a packet that is for no shared Service. The inner switch decides whether it may leave.
+    fn leave(
+        &self,
+        cluster: &Cluster,
+        packet: &Packet<'_>,
+        place: &str,
+        outcome: &mut Outcome<'_>,
+        raw: &mut String,
+    ) -> Result<Option<Packet<'_>>> {
+        let [near, entrance, exit, far] = &self.ports;
+        let mut on_switch = Packet::new(cluster, near, packet.to, packet.protocol, mac(entrance))?;
+        on_switch.from = packet.from;
+        let trace = logical::run(cluster, &on_switch, "new")?;
+        *raw += &trace;
+
+        if !logical::parse(&trace).iter().any(|step| step.stage.starts_with("ls_out_")) {
+            let cause = format!(
+                "{} is not among its serviceLink.sharedServices, and natOutgoing reaches neither the cluster's own \
+                 addresses nor blockedCIDRs",
+                packet.to
+            );
+            self.report_drop(place, &cause, outcome);
+            return Ok(None);
+        }
+
+        let next = Packet::new(cluster, exit, packet.to, packet.protocol, mac(far))?;
+        outcome.hops.push(Hop::new("Vpc", &self.vpc, format!("{place}: natOutgoing, SNAT to {}", next.from)));
+        Ok(Some(next))
+    }
+
+    fn report_drop(&self, place: &str, cause: &str, outcome: &mut Outcome<'_>) {
+        outcome.hops.push(Hop::new("Vpc", &self.vpc, place));
+        outcome.verdict = Verdict::Dropped;
+        outcome.summary = format!("dropped by the service link of Vpc {}: {cause}", self.vpc);
     }
 
     /// The first backend that the link's router chooses, or why it forwards nothing.

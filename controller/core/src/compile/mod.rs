@@ -211,6 +211,7 @@ fn shared(view: &dyn view::View, unit: &SharedUnit) -> Facts {
         SharedUnit::AddressSets(name) => acl::address_sets(name, &mut facts),
         SharedUnit::U2o(subnet) => u2o::routing(view, subnet, &mut facts),
         SharedUnit::LinkSubnet => service_link::subnet::compile(view, &mut facts),
+        SharedUnit::LinkOutside => service_link::outside::compile(view, &mut facts),
         SharedUnit::LinkClients(namespace) => service_link::clients::compile(view, namespace, &mut facts),
         SharedUnit::SharedService(namespace, name) => {
             service_link::shared::compile(view, namespace, name, &mut facts)

@@ -36,7 +36,7 @@ pub(super) fn check_routed(view: &dyn View, name: &str) -> Outcome {
 }
 
 /// The destinations that belong to the peers of a VPC.
-fn peered(view: &dyn View, name: &str) -> Vec<IpNet> {
+pub(super) fn peered(view: &dyn View, name: &str) -> Vec<IpNet> {
     let Some(vpc) = view.vpc(name).filter(|vpc| !vpc.spec.vpc_peerings.is_empty()) else { return Vec::new() };
     let links: Vec<_> =
         validate::vpc::peerings(name, &vpc.spec).flatten().flatten().map(|net| net.trunc()).collect();

@@ -50,6 +50,8 @@ pub(crate) enum Link {
     ClusterDns,
     /// The namespace of a Service that a user wrote and that can have endpoints.
     ServiceIn(Arc<str>),
+    /// A Service with a LoadBalancer address or `externalIPs`.
+    ExternalAddresses,
     /// A name in OVN, where dashes and dots are the same.
     DotForm(Arc<str>),
     // The constants and functions below describe the remaining variants.
@@ -199,6 +201,9 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
                 );
             }
             links.extend(spec.external_ips.iter().chain(&spec.ingress_ips).copied().map(Link::Address));
+            if !spec.external_ips.is_empty() || !spec.ingress_ips.is_empty() {
+                links.push(Link::ExternalAddresses);
+            }
             if !spec.is_alias && !spec.ports.is_empty() && !spec.labels.contains_key(keys::EXPORT_OF_LABEL) {
                 links.push(Link::ServiceIn(meta.namespace.clone()));
             }

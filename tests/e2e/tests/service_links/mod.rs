@@ -2,6 +2,7 @@
 
 mod edits;
 mod failover;
+mod outside;
 mod plain_vpcs;
 mod software;
 
@@ -160,6 +161,8 @@ fn two_tenants_reach_the_api_and_are_reached_from_the_default_network(cluster: &
         for ip in probe::cluster_ips(lab, "acme", "web")? {
             let page = probe::fetch(lab, &probe::Source::Node(node.name.clone()), &probe::url(ip, 80, "/"))?;
             ensure!(page.trim() == "acme", "the node gets {page:?}");
+            let web = ready_pod(lab, "acme", "web")?.source();
+            eventually("the way out", || e2e::network::seen_as(cluster, &web, ip.is_ipv4()))?;
             forbidden.push((probe::node_address(lab, &node, ip.is_ipv4()), 10250).into());
         }
         forbidden.push((probe::cluster_ips(lab, "default", "kubernetes")?[0], 10250).into());

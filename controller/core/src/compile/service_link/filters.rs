@@ -10,7 +10,7 @@ use ipnet::IpNet;
 use ovsdb::Value;
 
 use super::target_ports::TargetPorts;
-use super::{Link, OWNER, clients, topology};
+use super::{Link, OWNER, clients, outside, topology};
 use crate::compile::{acl, rows};
 use crate::model::compiled::{Facts, LINK_SET, RowKey, Table};
 use crate::model::strings::digest;
@@ -70,7 +70,8 @@ fn outbound(link: &Link<'_>, vips: &[IpNet], facts: &mut Facts) {
             policy(&link.router(), DROP, &untranslated, facts);
         }
     }
-    acl::row(&switch, "from-lport", (0, 1000), &format!("{from_vpc} && ip"), "drop").add(facts);
+    let priority = if link.settings.nat_outgoing { outside::REST } else { 1000 };
+    acl::row(&switch, "from-lport", (0, priority), &format!("{from_vpc} && ip"), "drop").add(facts);
 }
 
 /// Ends the connections of removed exports to pods that another export still admits.

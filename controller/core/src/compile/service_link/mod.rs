@@ -4,8 +4,8 @@
 //! VPC's router ── inner switch ── link router ── Subnet weir-service-links ── default router
 //! ```
 //!
-//! The link router lives on one node. It forwards only what its load balancers have translated, and replaces the source
-//! with its own address, so neither side sees the other's addresses and their CIDRs may overlap.
+//! The link router lives on one node. Into the cluster, it forwards only what its load balancers have translated. It
+//! replaces the source with its own address, so neither side sees the other's addresses and their CIDRs may overlap.
 
 mod address;
 mod backends;
@@ -16,6 +16,7 @@ mod exports;
 pub(crate) mod far_end;
 mod filters;
 mod listing;
+pub(super) mod outside;
 mod placement;
 pub(super) mod policy_peers;
 mod ports;
@@ -248,6 +249,7 @@ fn serve(
 
     topology::add(link, &host, &vips, facts);
     filters::add(link, &vips, &backends, facts);
+    state.settings.extend(outside::add(link, &accepted.spec, facts).err());
     filters::revoke(link, &served.history.ports, facts);
     address::keep(link.vpc, &host.node, &served, generated, facts)?;
     dns

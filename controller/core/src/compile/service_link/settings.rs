@@ -3,7 +3,7 @@
 use crds::spec::{ServiceLink, VpcFields};
 
 use super::exports::MOST_SERVICE_PORTS;
-use super::{clients, dns, placement, shared};
+use super::{clients, dns, outside, placement, shared};
 use crate::compile::report::{self, Outcome, Problem, found, invalid, problem};
 use crate::compile::rows::{self, NOT_YET};
 use crate::compile::view::View;
@@ -45,6 +45,7 @@ fn problems(view: &dyn View, settings: &ServiceLink) -> Vec<Problem> {
     let mut checks = vec![check_cluster(view), clients::check(&settings.export_to)];
     checks.extend(settings.dns.iter().map(|dns| dns::check(view, dns)));
     checks.extend(settings.shared_services.iter().map(|entry| shared::find(view, entry).map(drop)));
+    checks.push(outside::blocked(settings).map(drop));
     checks.push(placement::check(view, settings));
     checks.into_iter().filter_map(Result::err).collect()
 }

@@ -10,13 +10,15 @@ use ipnet::IpNet;
 use ovsdb::Value;
 
 use super::placement::Host;
-use super::{Link, OWNER, ports, subnet};
+use super::{Link, OWNER, outside, ports, subnet};
 use crate::compile::{meters, nat, routes, rows};
 use crate::model::compiled::{Facts, RowKey, Table};
 
 /// The link router's route tables. Whatever enters by one port leaves by the other.
 const FROM_VPC: &str = "from-vpc";
 const TO_VPC: &str = "to-vpc";
+/// The protocols of Services.
+const BALANCED: &str = "(tcp || udp || sctp)";
 /// The MACs on the inner switch.
 const VPC_MAC: &str = "02:77:00:00:00:01";
 const LINK_MAC: &str = "02:77:00:00:00:02";
@@ -90,17 +92,25 @@ pub(super) fn add(link: &Link<'_>, host: &Host, vips: &BTreeSet<IpAddr>, facts: 
     outer_side(link, host, facts);
     let inner = link.switch().key;
     for ip in link.address.ips() {
-        masquerade(&router, [&inner, SUBNET], ip, ports::OF_CLIENTS, facts);
-        masquerade(&router, [SUBNET, &inner], inner_network(ip).addr(), "", facts);
+        let outbound = if link.settings.nat_outgoing { outside::protocols(ip) } else { BALANCED };
+        masquerade(&router, [&inner, SUBNET], outbound, ip, ports::OF_CLIENTS, facts);
+        masquerade(&router, [SUBNET, &inner], BALANCED, inner_network(ip).addr(), "", facts);
     }
 }
 
 /// Gives the connections from the first switch to the second the router's address there. `lb_force_snat_ip` covers their
 /// ICMP errors, but on the userspace datapath it misses the packets between a connection's first one and its first reply.
-fn masquerade(router: &RowKey, switches: [&str; 2], address: IpAddr, ports: &str, facts: &mut Facts) {
+fn masquerade(
+    router: &RowKey,
+    switches: [&str; 2],
+    protocols: &str,
+    address: IpAddr,
+    ports: &str,
+    facts: &mut Facts,
+) {
     let [from, to] = switches.map(|switch| names::router_port(&router.key, switch));
     // The router's own reset, for a Service without endpoints, has no inport and must keep its source.
-    let matching = format!("inport == {from:?} && outport == {to:?} && (tcp || udp || sctp)");
+    let matching = format!("inport == {from:?} && outport == {to:?} && {protocols}");
     nat::nat_row(&router.key, "snat", address, &IpNet::new_assert(address, 0).trunc().to_string())
         .whole("match", Value::string(matching))
         .whole("external_port_range", Value::string(ports))
@@ -119,10 +129,17 @@ fn inner_side(link: &Link<'_>, vips: &BTreeSet<IpAddr>, facts: &mut Facts) {
     for ip in link.address.ips() {
         route(router, TO_VPC, IpNet::new_assert(ip, 0), vpc_network(ip).addr(), facts);
     }
-    for table in BTreeSet::from_iter(link.subnets.iter().map(|(_, subnet)| &subnet.spec.route_table)) {
-        for vip in vips {
-            route(vpc, table, IpNet::from(*vip), inner_network(*vip).addr(), facts);
-        }
+    for vip in vips {
+        route_to_link(link, IpNet::from(*vip), facts);
+    }
+}
+
+/// Leads the VPC's subnets to the link for these destinations.
+pub(super) fn route_to_link(link: &Link<'_>, prefix: IpNet, facts: &mut Facts) {
+    let vpc = RowKey::new(Table::LogicalRouter, link.name().clone());
+    let tables: BTreeSet<_> = link.subnets.iter().map(|(_, subnet)| &subnet.spec.route_table).collect();
+    for table in tables {
+        route(&vpc, table, prefix, inner_network(prefix.addr()).addr(), facts);
     }
 }
 

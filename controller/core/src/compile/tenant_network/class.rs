@@ -7,6 +7,7 @@ use ipnet::IpNet;
 use serde_json::json;
 
 use super::{Network, peers};
+use crate::compile::lookup::cluster;
 use crate::compile::report::{self, Outcome, invalid, problem};
 use crate::compile::view::View;
 use crate::compile::{rows, service_link, steering};
@@ -95,9 +96,9 @@ pub(super) fn check_cidrs(view: &dyn View, class: &TenantNetworkClass, nets: Dua
             "the range of service links",
             class.spec.service_link.iter().flat_map(|_| service_link::subnet::cidrs(view)).collect(),
         ),
-        ("a subnet of the default VPC", default_subnets(view)),
+        ("a subnet of the default VPC", cluster::default_subnets(view)),
         ("the address of a node", node_addresses(view)),
-        ("an address of the API server", api_addresses(view)),
+        ("an address of the API server", cluster::api_addresses(view)),
     ];
     for net in nets.iter() {
         if !allowed.iter().any(|range| range.contains(&net)) {
@@ -127,18 +128,8 @@ fn overlaps(net: &IpNet, others: &[IpNet]) -> bool {
     others.iter().any(|other| other.contains(net) || net.contains(other))
 }
 
-fn default_subnets(view: &dyn View) -> Vec<IpNet> {
-    let names = view.vpc_subnets(&view.config().cluster_router);
-    names.iter().flat_map(|name| steering::cidrs(view, name)).collect()
-}
-
 fn node_addresses(view: &dyn View) -> Vec<IpNet> {
     let texts =
         view.stores().list::<Node>().flat_map(|node| node.internal_ips.iter().chain(&node.external_ips));
     texts.filter_map(|text| text.parse::<std::net::IpAddr>().ok()).map(IpNet::from).collect()
-}
-
-fn api_addresses(view: &dyn View) -> Vec<IpNet> {
-    let slices = view.stores().endpoints(&"default".into(), &"kubernetes".into());
-    slices.iter().flat_map(|slice| &slice.endpoints).map(|endpoint| endpoint.ip.into()).collect()
 }

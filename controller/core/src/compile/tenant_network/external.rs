@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crds::names;
 
-use super::{Network, class};
+use super::{Network, class, link};
 use crate::compile::report::{Outcome, pending, problem};
 use crate::compile::view::View;
 use crate::compile::vpc::external;
@@ -18,6 +18,11 @@ pub(super) fn uplink(view: &dyn View, network: &Network<'_>) -> Outcome<Option<A
     }
     if let Some(connected) = network.vpc.as_ref().and_then(|vpc| vpc.spec.extra_external_subnets.first()) {
         return Ok(Some(connected.as_str().into()));
+    }
+    let has_external =
+        view.stores().class(&meta.namespace).is_some_and(|it| !it.spec.external_subnet.is_empty());
+    if !has_external && !spec.external && link::leads_outside(view, network) {
+        return Ok(None);
     }
     let class = class::of(view, &meta.namespace)?;
     if class.spec.external_subnet.is_empty() {

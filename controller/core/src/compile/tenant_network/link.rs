@@ -24,8 +24,17 @@ fn granted(view: &dyn View, network: &Network<'_>) -> VpcFields {
     }
     if let Some(link) = &mut fields.service_link {
         link.dns = network.has_dns().then(|| link.dns.take().unwrap_or_default());
+        // The external network then is the way out.
+        let is_connected =
+            network.vpc.as_ref().is_some_and(|vpc| !vpc.spec.extra_external_subnets.is_empty());
+        link.nat_outgoing &= !(is_connected && network.object.spec.nat_outgoing);
     }
     fields
+}
+
+/// Whether the network's link leads to hosts outside the cluster.
+pub(super) fn leads_outside(view: &dyn View, network: &Network<'_>) -> bool {
+    granted(view, network).service_link.is_some_and(|link| link.nat_outgoing)
 }
 
 /// The added fields of the network's Vpc. The owner's exports come first, so that guests cannot displace them.

@@ -27,6 +27,8 @@ pub(crate) enum SharedUnit {
     Announce(Arc<str>, Arc<str>),
     /// The Subnet of all service links.
     LinkSubnet,
+    /// The destinations that links with `natOutgoing` may and may not reach.
+    LinkOutside,
     /// The addresses that a namespace's pods have in the default VPC, for links that admit them.
     LinkClients(Arc<str>),
     /// The load balancers by which service links reach a Service, by namespace and name.

@@ -6,6 +6,7 @@ mod consent;
 mod fairness;
 mod link_dns;
 mod link_exports;
+mod link_outside;
 mod link_policies;
 mod links;
 mod previews;

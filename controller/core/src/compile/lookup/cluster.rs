@@ -1,0 +1,46 @@
+//! The addresses that belong to the cluster, as the default VPC sees them.
+
+use std::collections::BTreeSet;
+
+use crds::protected::Role;
+use ipnet::IpNet;
+
+use super::services;
+use crate::compile::view::View;
+use crate::compile::{rows, steering};
+use crate::model::host_addresses;
+use crate::model::links::Link;
+use crate::model::watched::{Node, Parsed, ServiceSpec};
+
+/// The default VPC and its peers, all Services, the nodes, and the servers that control them.
+pub(in crate::compile) fn ranges(view: &dyn View) -> BTreeSet<IpNet> {
+    let config = view.config();
+    let stores = view.stores();
+
+    let mut ranges = services::cidrs(view);
+    ranges.extend(default_subnets(view));
+    ranges.extend(steering::peered(view, &config.cluster_router));
+    ranges.extend(api_addresses(view));
+    ranges.extend(config.node_local_dns_ip.split(',').filter_map(rows::parse_net));
+    for service in stores.linked::<Parsed<ServiceSpec>>(Link::ExternalAddresses) {
+        let addresses = service.spec.external_ips.iter().chain(&service.spec.ingress_ips);
+        ranges.extend(addresses.copied().map(IpNet::from));
+    }
+    for node in stores.linked::<Node>(Link::HostAddresses) {
+        let own =
+            host_addresses::protected(node).filter(|it| !matches!(it.role, Role::Gateway | Role::Resolver));
+        ranges.extend(own.map(|it| IpNet::from(it.ip)));
+        ranges.extend(node.external_ips.iter().filter_map(|text| rows::parse_net(text)));
+    }
+    ranges
+}
+
+pub(in crate::compile) fn default_subnets(view: &dyn View) -> Vec<IpNet> {
+    let names = view.vpc_subnets(&view.config().cluster_router);
+    names.iter().flat_map(|name| steering::cidrs(view, name)).collect()
+}
+
+pub(in crate::compile) fn api_addresses(view: &dyn View) -> Vec<IpNet> {
+    let slices = view.stores().endpoints(&"default".into(), &"kubernetes".into());
+    slices.iter().flat_map(|slice| &slice.endpoints).map(|endpoint| endpoint.ip.into()).collect()
+}
