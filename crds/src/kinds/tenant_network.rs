@@ -90,6 +90,9 @@ object! {
         /// The ranges that networks must lie in.
         #[serde(rename = "allowedCIDRs")]
         pub allowed_cidrs: Vec<String>,
+        /// Nothing else uses those ranges, so the default VPC rejects connections to them.
+        #[serde(rename = "exclusiveCIDRs")]
+        pub exclusive_cidrs: bool,
         /// The Subnet of the external network.
         pub external_subnet: String,
         /// Pods of a namespace without a primary network use the default subnet instead of waiting.

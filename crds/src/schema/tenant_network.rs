@@ -92,6 +92,10 @@ pub(super) fn class() -> Definition {
             closed_selector().about("The restricted namespaces that it applies to; all by default."),
         ),
         ("allowedCIDRs", allowed.about("The ranges that networks must lie in.")),
+        (
+            "exclusiveCIDRs",
+            flag().about("Nothing else uses those ranges, so the default VPC rejects connections to them."),
+        ),
         ("externalSubnet", text().about("The Subnet of the external network.")),
         (
             "allowDefaultNetwork",

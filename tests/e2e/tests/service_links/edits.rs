@@ -135,6 +135,20 @@ impl<'a> Stage<'a> {
         expect_code(3)
     }
 
+    fn own_addresses_are_refused(&self) -> Result<()> {
+        edit(self.cluster, "default", "tnetclass/apps", json!({ "exclusiveCIDRs": true }))?;
+        self.cluster.settle_flows()?;
+
+        for ip in ready_pod(&self.cluster.lab, "acme", "a")?.addresses {
+            eventually("the default VPC to refuse a tenant's address", || {
+                let answer = format!("{:?}", self.platform.ask((ip, ECHO_TARGET)));
+                ensure!(answer.contains("refused"), "{answer}");
+                Ok(())
+            })?;
+        }
+        self.expect(Some("platform/a"), Some("acme/a"))
+    }
+
     /// A namespace that the class does not name tries the link's address, also through a NodePort of its own.
     fn strangers(&self) -> Result<()> {
         let cluster = self.cluster;
@@ -199,6 +213,7 @@ fn policies_and_dns_work_and_strangers_stay_out(cluster: &Cluster) -> Result<()>
     with_class(cluster, || {
         let stage = Stage::new(cluster)?;
         stage.policies()?;
+        stage.own_addresses_are_refused()?;
         stage.strangers()?;
         stage.dns()
     })

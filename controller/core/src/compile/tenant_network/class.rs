@@ -10,8 +10,8 @@ use super::{Network, peers};
 use crate::compile::lookup::cluster;
 use crate::compile::report::{self, Outcome, invalid, problem};
 use crate::compile::view::View;
-use crate::compile::{rows, service_link, steering};
-use crate::model::compiled::{Facts, Kind};
+use crate::compile::{acl, rows, service_link, steering};
+use crate::model::compiled::{Facts, Kind, RowKey, Table};
 use crate::model::isolation::RESTRICTED;
 use crate::model::projected::EXTERNAL_TAKES;
 use crate::model::review::{Cause, Missing};
@@ -20,6 +20,8 @@ use crate::model::watched::{Node, TenantNetworkClass};
 pub(super) const NOT_ALLOWED: &str = "NotAllowed";
 /// The fewest host bits of a network: its gateway and DNS take three addresses.
 const HOST_BITS: u8 = 3;
+/// The tier and priority of the ACLs for `exclusiveCIDRs`.
+const REJECT_RANK: (i64, i64) = (0, 1000);
 
 pub(in crate::compile) fn compile(view: &dyn View, class: &TenantNetworkClass, facts: &mut Facts) {
     let check = || {
@@ -34,6 +36,30 @@ pub(in crate::compile) fn compile(view: &dyn View, class: &TenantNetworkClass, f
         class.spec.service_link.iter().try_for_each(|link| service_link::settings::check(view, link))
     };
     report::status(facts, class, &check(), json!({}));
+    if class.spec.exclusive_cidrs {
+        reject_in_default_vpc(view, class, facts);
+    }
+}
+
+/// A client that dials a tenant's endpoint would otherwise leave through its node, and time out on the physical network.
+fn reject_in_default_vpc(view: &dyn View, class: &TenantNetworkClass, facts: &mut Facts) {
+    let join = &view.config().node_switch;
+    if report::subnet(view, join).is_err() {
+        return;
+    }
+
+    let in_use: Vec<IpNet> = cluster::ranges(view).into_iter().collect();
+    let ranges = class.spec.allowed_cidrs.iter().filter_map(|text| rows::parse_net(text));
+    let cidrs = ranges.flat_map(|range| net::subtract(range, &in_use)).collect();
+    let rule = acl::Rule {
+        destinations: vec![acl::Addresses { cidrs, ..acl::Addresses::default() }],
+        ..acl::Rule::default()
+    };
+
+    let switch = RowKey::new(Table::LogicalSwitch, join.clone());
+    for (_, matching) in rule.matches() {
+        acl::row(&switch, "to-lport", REJECT_RANK, &matching, "reject").add(facts);
+    }
 }
 
 /// Warns about a network that stays although it overlaps the default VPC, because it existed before the check or the subnet.

@@ -83,3 +83,17 @@ fn a_star_exports_the_present_and_later_services_of_one_namespace() {
     assert_eq!(listings(&bench), ["a/shop-exported"]);
     assert_linked(&bench, &main, "QuotaExceeded Service a/large");
 }
+
+#[test]
+fn exclusive_ranges_are_rejected_apart_from_the_clusters_own() {
+    let mut bench = with_class();
+    let rows = all_rows(&bench);
+    change(&mut bench, &class(), json!({ "allowedCIDRs": ["10.16.0.0/15"], "exclusiveCIDRs": true }));
+    assert!(
+        columns(&bench, "ACL", &["action", "match"]).contains(&"reject ip4.dst == {10.17.0.0/16}".to_owned())
+    );
+    assert_quiet(&mut bench);
+
+    delete(&mut bench, &class());
+    assert_eq!(all_rows(&bench), rows);
+}
