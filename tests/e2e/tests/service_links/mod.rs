@@ -1,5 +1,6 @@
 //! `examples/service-links/`: two tenants with one CIDR share Services of the default VPC and export their own.
 
+mod dns;
 mod edits;
 mod failover;
 mod outside;

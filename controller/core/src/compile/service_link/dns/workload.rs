@@ -1,13 +1,14 @@
 //! The Deployment of a link's DNS server.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use crds::keys;
 use crds::spec::LinkDns;
 use serde_json::{Value, json};
 
 use crate::compile::report::Outcome;
-use crate::compile::service_link::{Link, settings};
+use crate::compile::service_link::{Link, settings, shared};
 use crate::compile::vpc_dns;
 
 /// The pod's own resolver is the cluster's DNS.
@@ -44,12 +45,30 @@ fn corefile(link: &Link<'_>, dns: &LinkDns) -> Outcome<String> {
     );
     let shared =
         BTreeSet::from_iter(link.settings.shared_services.iter().filter_map(|it| settings::reference(it)));
-    let zones =
-        Vec::from_iter(shared.iter().map(|(namespace, name)| format!("{name}.{namespace}.svc.{domain}")));
+    let mut zones: Vec<_> =
+        shared.iter().map(|(namespace, name)| format!("{name}.{namespace}.svc.{domain}")).collect();
+    let services = link.settings.shared_services.iter().flat_map(|entry| shared::find(link.view, entry));
+    let addresses: BTreeSet<_> = services.flat_map(|service| &service.spec.cluster_ips).collect();
+    zones.extend(addresses.into_iter().map(reverse_name));
     if !zones.is_empty() {
         text += &format!("{} {{\n    cache 5\n    {FORWARD}\n}}\n", zones.join(" "));
     }
     Ok(text)
+}
+
+/// The name of an address's PTR record.
+fn reverse_name(ip: &IpAddr) -> String {
+    match ip {
+        IpAddr::V4(ip) => {
+            let [a, b, c, d] = ip.octets();
+            format!("{d}.{c}.{b}.{a}.in-addr.arpa")
+        }
+        IpAddr::V6(ip) => {
+            let digits: String =
+                format!("{:032x}", ip.to_bits()).chars().rev().flat_map(|digit| [digit, '.']).collect();
+            format!("{digits}ip6.arpa")
+        }
+    }
 }
 
 pub(super) fn deployment(link: &Link<'_>, dns: &LinkDns, name: &str) -> Outcome<Value> {
