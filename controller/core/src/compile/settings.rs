@@ -8,16 +8,19 @@ use crate::model::settings::{PoolSettings, Setting, access, route_filters};
 use crate::model::validate;
 use crate::model::watched::Object;
 
+/// What the API server fills in for `minRX`, `minTX` and `multiplier`.
+const DEFAULT_BFD_TIMERS: [i32; 3] = [1000, 1000, 3];
+
 pub(super) fn check(view: &dyn View, object: &Object, facts: &mut Facts) {
     let mut warnings = Vec::new();
     match object {
         Object::Subnet(_) | Object::IpPool(_) => warnings = of_pool(view, object),
-        Object::SecurityGroup(group) => warnings.extend(access::group_namespaces(group).conflict()),
-        Object::EvpnConf(conf) => warnings.extend(access::evpn_vpcs(conf).conflict()),
+        Object::SecurityGroup(group) => warnings = of_names(&access::group_namespaces(group)),
+        Object::EvpnConf(conf) => warnings = of_names(&access::evpn_vpcs(conf)),
         Object::BgpConf(conf) => {
             let filters = route_filters::of(&conf.meta, &conf.spec.added.route_filters);
             warnings.extend(filters.iter().filter_map(Setting::conflict));
-            warnings.extend(access::bgp_vpcs(conf).conflict());
+            warnings.extend(of_names(&access::bgp_vpcs(conf)));
             warnings.extend(access::bgp_nodes(conf).conflict());
             if conf.spec.added.password_secret_ref.is_some() && !conf.spec.password.is_empty() {
                 warnings.push("spec.password has no effect, because passwordSecretRef is set".into());
@@ -25,6 +28,9 @@ pub(super) fn check(view: &dyn View, object: &Object, facts: &mut Facts) {
         }
         Object::VpcNatGateway(gateway) => {
             let spec = &gateway.spec;
+            let bfd = &spec.bfd;
+            warnings.extend(of_bfd(bfd.enabled, [bfd.min_rx, bfd.min_tx, bfd.multiplier]));
+
             let filters = route_filters::of(&gateway.meta, &spec.added.route_filters);
             warnings.extend(filters.iter().filter_map(Setting::conflict));
             if spec.added.bgp_password_secret_ref.is_some() && !spec.bgp_speaker.password.is_empty() {
@@ -32,6 +38,10 @@ pub(super) fn check(view: &dyn View, object: &Object, facts: &mut Facts) {
                     "spec.bgpSpeaker.password has no effect, because bgpPasswordSecretRef is set".into(),
                 );
             }
+        }
+        Object::VpcEgressGateway(gateway) => {
+            let bfd = &gateway.spec.bfd;
+            warnings.extend(of_bfd(bfd.enabled, [bfd.min_rx, bfd.min_tx, bfd.multiplier]));
         }
         Object::Vpc(vpc) if vpc.spec.added.access.vpc_namespaces.is_some() => {
             let default = &view.config().cluster_router;
@@ -46,12 +56,31 @@ pub(super) fn check(view: &dyn View, object: &Object, facts: &mut Facts) {
     }
 }
 
+/// A timer that is absent is 0.
+fn of_bfd(enabled: bool, timers: [i32; 3]) -> Option<String> {
+    let is_tuned =
+        timers.into_iter().zip(DEFAULT_BFD_TIMERS).any(|(timer, usual)| timer != 0 && timer != usual);
+    (is_tuned && !enabled).then(|| "the timers in spec.bfd have no effect without enabled: true".to_owned())
+}
+
+fn of_names(names: &Setting<Vec<String>>) -> Vec<String> {
+    names.conflict().into_iter().chain(names.joined_names()).collect()
+}
+
 fn of_pool(view: &dyn View, object: &Object) -> Vec<String> {
     let settings = PoolSettings::of(object, false);
     let mut warnings = settings.problems();
     warnings.extend(settings.conflicts());
+    warnings.extend(settings.namespaces().joined_names());
+
     if let Some(modes) = settings.modes().valid() {
         warnings.extend(Pool::new(view, object, modes).and_then(|pool| pool.unsuitable()));
+    }
+
+    // Kube-OVN's annotation on a Service can select a Subnet that has no modes.
+    let is_selectable = view.config().provider_pools && matches!(object, Object::Subnet(_));
+    if settings.lacks_modes() && !is_selectable {
+        warnings.push("spec.loadBalancer has no effect without modes; list layer2, bgp or router".into());
     }
     warnings
 }

@@ -8,6 +8,7 @@ use crds::{keys, selector, spelling};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 
 use super::port_options;
+use super::validate::excerpt;
 use super::watched::Meta;
 pub(crate) use pool::{Modes, PoolSettings};
 
@@ -73,6 +74,12 @@ impl Setting<Vec<String>> {
     /// Whether the list has a name; `None` without a list.
     pub(crate) fn lists(&self, name: &str) -> Option<bool> {
         Some(self.get()?.iter().flatten().any(|listed| listed == name))
+    }
+
+    /// A warning about an entry with several names. Splitting it would widen a stored grant.
+    pub(crate) fn joined_names(&self) -> Option<String> {
+        let entry = self.get()?.iter().flatten().find(|entry| entry.contains(','))?;
+        Some(format!("{}: {:?} matches nothing; list one name per entry", self.source(), excerpt(entry, 80)))
     }
 }
 

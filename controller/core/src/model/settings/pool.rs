@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use crds::keys;
-use crds::spec::PoolFields;
+use crds::spec::{LoadBalancerPool, PoolFields};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 
 use super::{Setting, flag, name_list, node_selector};
@@ -91,6 +91,11 @@ impl<'a> PoolSettings<'a> {
     pub(crate) fn modes(&self) -> Setting<Modes> {
         let field = self.fields.load_balancer.modes.as_deref();
         Setting::list(self.meta, ("loadBalancer.modes", keys::LOAD_BALANCER), field, Modes::parse)
+    }
+
+    /// Whether `loadBalancer` has other settings, but no modes in either form.
+    pub(crate) fn lacks_modes(&self) -> bool {
+        self.fields.load_balancer != LoadBalancerPool::default() && self.modes().get().is_none()
     }
 
     pub(crate) fn namespaces(&self) -> Setting<Vec<String>> {

@@ -162,3 +162,41 @@ fn a_password_from_a_secret_is_mounted_and_not_copied() {
     let config = nat_gateway(json!({ "spec": { "bgpPasswordSecretRef": { "name": "uplink" } } }));
     assert!(config.contains("uplink"), "{config}");
 }
+
+#[test]
+fn several_names_in_one_entry_get_a_warning_and_grant_nothing() {
+    let (mut bench, conf, _) = peered();
+    change(&mut bench, &conf, json!({ "access": { "vpcs": ["blue, red"] } }));
+    assert!(bench.warned(&conf, &["spec.access.vpcs", "one name per entry"]));
+
+    let mut bench = with_pool();
+    let pool = cluster(Kind::IpPool, "pool");
+    change(&mut bench, &pool, json!({ "loadBalancer": { "namespaces": ["web, other"] } }));
+    assert!(bench.warned(&pool, &["spec.loadBalancer.namespaces", "one name per entry"]));
+    assert_eq!(expose(&mut bench, "a", json!({})), None);
+}
+
+#[test]
+fn load_balancer_settings_without_modes_get_a_warning() {
+    let mut bench = with_pool();
+    let pool = cluster(Kind::IpPool, "pool");
+    change(&mut bench, &pool, json!({ "loadBalancer": { "autoAssign": true } }));
+    assert!(!bench.warned(&pool, &["without modes"]));
+
+    annotate(&mut bench, &pool, json!({ "load_balancer": null }));
+    assert!(bench.warned(&pool, &["without modes"]));
+}
+
+#[test]
+fn bfd_timers_without_bfd_get_a_warning() {
+    let (mut bench, _, egress) = peered();
+    let nat = gateways::nat_gateway(&mut bench);
+
+    for gateway in [egress, nat] {
+        change(&mut bench, &gateway, json!({ "bfd": { "minRX": 1000, "minTX": 1000, "multiplier": 3 } }));
+        assert!(!bench.warned(&gateway, &["timers in spec.bfd"]));
+
+        change(&mut bench, &gateway, json!({ "bfd": { "minRX": 100 } }));
+        assert!(bench.warned(&gateway, &["timers in spec.bfd"]));
+    }
+}
