@@ -21,6 +21,7 @@ use crate::model::links::Link;
 use crate::model::owner::{GeneratedFor, second_vip};
 use crate::model::projected::{Allocation, AllocationStatus};
 use crate::model::review::Cause;
+use crate::model::validate::excerpt;
 use crate::model::watched::{Ingress, LoadBalancer, Meta, Object, Vip};
 
 pub(super) const NOT_ALLOCATED: &str = "LoadBalancerNotAllocated";
@@ -212,6 +213,18 @@ impl<'a> Service<'a> {
         }
     }
 
+    /// Such an address may have been meant to select a pool that is not automatic.
+    fn report_malformed_address(&mut self, asked: &LoadBalancer) {
+        if let Some(text) = asked.ips.iter().find(|text| text.parse::<IpAddr>().is_err())
+            && !pools::designated(self.view).is_empty()
+        {
+            let text = excerpt(text, 80);
+            let message =
+                format!("the requested address {text:?} is not an IP address, so it selects no pool");
+            self.report(rows::NO_EFFECT, &message);
+        }
+    }
+
     /// A Service without a class is left to the controller that has given it an address outside Weir's pools.
     pub(super) fn is_ours(&mut self, asked: &LoadBalancer, pools: &[Pool<'_>]) -> bool {
         let in_pool = |ingress: &Ingress| {
@@ -226,6 +239,9 @@ impl<'a> Service<'a> {
             || (!pools.is_empty() && !for_metallb && asked.ingress.iter().all(in_pool));
         if !ours && asked.ingress.is_empty() && !pools.is_empty() {
             self.report_unknown_pool(asked, pools, "Weir leaves the Service to MetalLB");
+        }
+        if !ours && asked.ingress.is_empty() {
+            self.report_malformed_address(asked);
         }
         if !ours && asked.provider.is_some() {
             self.report(

@@ -280,3 +280,16 @@ fn the_annotations_of_metallb_and_cilium_pin_an_address() {
         delete(&mut bench, &service("a"));
     }
 }
+
+#[test]
+fn a_malformed_address_is_reported_without_an_automatic_pool() {
+    let body = json!({ "metadata": { "annotations": { "metallb.io/loadBalancerIPs": "192.0.2.300" } } });
+    let mut bench = empty();
+    assert_eq!(expose(&mut bench, "a", body.clone()), None);
+    assert_eq!(last_warning(&bench, &service("a")), "");
+
+    let mut bench = with_pool();
+    annotate(&mut bench, &pool(), json!({ "load_balancer_auto": "false" }));
+    assert_eq!(expose(&mut bench, "a", body), None);
+    assert_warning(&bench, &service("a"), "is not an IP address, so it selects no pool");
+}
