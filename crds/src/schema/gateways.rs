@@ -18,6 +18,7 @@ fn bfd(most: i64) -> Schema {
         ("minTX", int32().default(1000).range(1, HOUR_MS).about("Milliseconds between sent packets.")),
         ("multiplier", int32().default(3).range(1, most).about("Missed packets that mean down.")),
     ])
+    .closed()
 }
 
 pub(super) fn vpc_nat_gateway() -> Definition {
@@ -133,7 +134,10 @@ pub(super) fn vpc_egress_gateway() -> Definition {
         ),
         ("internalIPPool", text().about("IPPool, instead of internalIPs.")),
         ("externalIPPool", text().about("IPPool, instead of externalIPs.")),
-        ("selectors", list(selector).about("Pods whose traffic takes the gateway.")),
+        (
+            "selectors",
+            list(selector.closed()).max_items(LONG_LIST).about("Pods whose traffic takes the gateway."),
+        ),
         ("policies", list(policy).about("Sources whose traffic takes the gateway.")),
         (
             "trafficPolicy",

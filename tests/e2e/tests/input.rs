@@ -19,6 +19,8 @@ TenantNetwork | {join: main} | must be NAMESPACE/NAME
 BgpConf | {routeFilter: {import: []}} | unknown field
 BgpConf | {routeFilters: {imports: []}} | known fields are export, import
 EvpnConf | {vni: 1, access: {vpc: [red]}} | known fields are vpcs
+VpcEgressGateway | {externalSubnet: a, selectors: [{namespaceselector: {matchLabels: {a: b}}}]} | unknown field
+VpcNatGateway | {bfd: {enable: true}} | unknown field
 SecurityGroup | {ingressRules: [{localAdress: 10.0.0.1}]} | unknown field
 IPPool | {subnet: a, loadBalancer: {namespace: [a]}} | unknown field
 IPPool | {subnet: a, loadBalancer: {modes: [arp]}} | must be one of: layer2, bgp, router";

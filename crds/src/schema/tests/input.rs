@@ -105,6 +105,16 @@ fn firewalls_classes_and_filters_refuse_unknown_fields_at_every_level() {
 }
 
 #[rstest]
+#[case("VpcEgressGateway", "selectors.0")]
+#[case("VpcEgressGateway", "bfd")]
+#[case("VpcNatGateway", "bfd")]
+fn blocks_of_gateways_refuse_unknown_fields(#[case] kind: &str, #[case] path: &str) {
+    let field =
+        fields().into_iter().find(|field| field.kind == kind && field.path.join(".") == path).unwrap();
+    assert!(field.rules("message").concat().contains("has an unknown field"), "{field:?}");
+}
+
+#[rstest]
 #[case("Subnet", json!({"gatewayType": " Centralized"}), Some(json!({"gatewayType": "centralized"})))]
 #[case("Subnet", json!({"gatewayType": "centralized", "vpc": "Centralized"}), None)]
 #[case("Subnet", json!({"gatewayType": "Central"}), None)]
