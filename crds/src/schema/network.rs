@@ -20,7 +20,7 @@ pub(super) fn subnet() -> Definition {
         ("namespaceSelectors", list(label_selector()).about("Namespaces bound by label.")),
         ("cidrBlock", text().about("One CIDR per family, comma separated.")),
         ("gateway", address().about("One address per family, comma separated; the first usable by default.")),
-        ("excludeIps", texts().about("Addresses or ranges a..b that are never chosen dynamically.")),
+        ("excludeIps", texts().about("Addresses, CIDRs or ranges a..b that are never chosen dynamically.")),
         ("provider", text().about("Provider, ovn by default.")),
         (
             "gatewayType",

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crds::net::{self, IpRange};
 use crds::{SubnetSpec, keys};
+use ipnet::IpNet;
 
 use crate::model::io::Config;
 use crate::model::projected::is_ovn_provider;
@@ -100,9 +101,7 @@ fn addresses(spec: &mut SubnetSpec) -> Result<(), String> {
 fn excludes(given: &[String], gateways: &[IpAddr]) -> Result<Vec<String>, String> {
     let mut ranges = Vec::new();
     for text in given.iter().filter(|text| !text.trim().is_empty()) {
-        ranges.push(IpRange::parse(text).map_err(|e| {
-            format!("excludeIps: {e}; use addresses, or ranges such as 10.16.0.2..10.16.0.9")
-        })?);
+        ranges.push(excluded_range(text)?);
     }
     ranges.sort_by_key(|range| (range.first, Reverse(range.last)));
     let mut merged: Vec<IpRange> = Vec::new();
@@ -120,4 +119,15 @@ fn excludes(given: &[String], gateways: &[IpAddr]) -> Result<Vec<String>, String
     let mut texts: Vec<String> = merged.iter().map(ToString::to_string).collect();
     texts.sort();
     Ok(texts)
+}
+
+/// A CIDR with host bits is refused, since it may mean one address or the whole network.
+fn excluded_range(text: &str) -> Result<IpRange, String> {
+    match text.trim().parse::<IpNet>() {
+        Ok(net) if net == net.trunc() => Ok(IpRange { first: net.network(), last: net.broadcast() }),
+        Ok(net) => Err(format!("excludeIps: {net} has host bits; use {} or {}", net.addr(), net.trunc())),
+        Err(_) => IpRange::parse(text).map_err(|e| {
+            format!("excludeIps: {e}; use addresses, CIDRs, or ranges such as 10.16.0.2..10.16.0.9")
+        }),
+    }
 }

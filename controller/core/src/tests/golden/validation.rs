@@ -94,6 +94,7 @@ fn a_rejected_edit_has_no_effect(
 #[case("s", json!({ "cidrBlock": "10.78.1.0/31" }), "/30")]
 #[case("s", json!({ "acls": [acl("ip4"), acl("ip4.source == 10.0.0.1")] }), "acls[1]")]
 #[case("s", json!({ "excludeIps": vec!["10.78.1.9x"] }), "10.16.0.2..10.16.0.9")]
+#[case("s", json!({ "excludeIps": vec!["10.78.1.9/24"] }), "use 10.78.1.9 or 10.78.1.0/24")]
 #[case("blue", json!({ "vpc": "blue" }), "same name")]
 #[case(&"s".repeat(64), json!({}), "longer than 63")]
 fn a_subnet_that_was_never_accepted_serves_nothing(

@@ -200,3 +200,16 @@ fn bfd_timers_without_bfd_get_a_warning() {
         assert!(bench.warned(&gateway, &["timers in spec.bfd"]));
     }
 }
+
+#[test]
+fn a_cidr_in_exclude_ips_becomes_a_range() {
+    let mut bench = tenant();
+    change(&mut bench, &subnet("inside"), json!({ "excludeIps": ["10.50.0.0/28", "10.50.0.16/32"] }));
+    let stored = bench.api.get(&subnet("inside")).unwrap()["spec"]["excludeIps"].clone();
+    assert_eq!(stored, json!(["10.50.0.0..10.50.0.15", "10.50.0.16"]));
+
+    bench.add_pod_with("a", "n-1", keys(json!({ "logical_switch": "inside" })));
+    bench.settle();
+    assert_eq!(bench.api.annotation(&pod("a"), crds::keys::IP_ADDRESS), Some("10.50.0.17"));
+    assert_quiet(&mut bench);
+}
