@@ -34,7 +34,7 @@ const VPC: &str = "full-size-vpc";
 const PEER_VPC: &str = "full-size-peer-vpc";
 
 /// Each pod with its node and the number of its subnet. Without one, it is in the default subnet.
-const PODS: [(&str, &str, Option<u8>); 9] = [
+const PODS: [(&str, &str, Option<u8>); 10] = [
     ("near", "n1", None),
     ("overlay", "n2", None),
     ("steered", "n2", None),
@@ -43,6 +43,7 @@ const PODS: [(&str, &str, Option<u8>); 9] = [
     ("floating", "n1", Some(TENANT)),
     ("distributed", "n2", Some(TENANT)),
     ("shared", "n2", Some(TENANT)),
+    ("snat-only", "n2", Some(TENANT)),
     ("peer", "n2", Some(PEER)),
 ];
 const ROUTED: u8 = 1;
