@@ -2,10 +2,15 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use e2e::cluster::Cluster;
+use e2e::network::Made;
 use e2e::open_connections::{INTERVAL, Kind, Stage, with_stage};
+use e2e::servers::{PORT, blocked, policy, reachable, start};
+use e2e::sockets::{Conversation, Host};
+use e2e::workload::Namespace;
 use e2e::{apply, cluster_test, settings};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
+use serde_json::json;
 
 #[apply(cluster_test)]
 fn every_kind_of_rule_ends_what_it_forbids(cluster: &Cluster) -> Result<()> {
@@ -58,4 +63,48 @@ fn notices_planted_faults(stage: &mut Stage<'_>) -> Result<()> {
     let violations = stage.violations()?;
     ensure!(violations.contains(&format!("UDP leaks on {forbidden:?}")), "a planted leak went unnoticed");
     nbctl("acl-del", &["udp"])
+}
+
+/// In a VPC without Services, the switch tracks connections only while it has a policy.
+#[apply(cluster_test)]
+fn the_first_and_last_policy_keep_allowed_connections(cluster: &Cluster) -> Result<()> {
+    let mut made = Made::new(cluster);
+    made.vpc("untracked", json!({}))?;
+
+    for (number, vpc) in [(1, "ovn-cluster"), (2, "untracked")] {
+        let name = format!("first-policy-{number}");
+        let cidr = cluster
+            .lab
+            .plan
+            .family
+            .join(&format!("10.148.{number}.0/24"), &format!("fd00:148:{number}::/112"));
+        made.subnet(&name, json!({ "vpc": vpc, "cidrBlock": cidr, "namespaces": [name] }))?;
+        add_and_delete_a_policy(cluster, &name).with_context(|| format!("in Vpc {vpc}"))?;
+    }
+    Ok(())
+}
+
+fn add_and_delete_a_policy(cluster: &Cluster, name: &str) -> Result<()> {
+    const ALLOWED: u16 = 7000;
+
+    let namespace = Namespace::create(cluster, name)?;
+    let [web, client] = start(&namespace, [("web", "n1", json!({})), ("client", "n2", json!({}))])?;
+    reachable(cluster, &client.source(), &web.addresses, PORT)?;
+
+    let from = Host::pod(cluster, &client)?;
+    let to = Host::pod(cluster, &web)?;
+    let opened = web.addresses.iter().map(|ip| Conversation::open(&from, &to, (*ip, ALLOWED)));
+    let mut connections = opened.collect::<Result<Vec<_>>>()?;
+    // The second byte leaves only after the first is acknowledged, so this checks both directions.
+    let mut talk = || connections.iter_mut().try_for_each(|open| open.say().and_then(|()| open.say()));
+    talk()?;
+
+    policy(&namespace, "web", json!({ "ingress": [{ "ports": [{ "port": ALLOWED }] }] }))?;
+    blocked(cluster, &client.source(), &web.addresses, PORT)?;
+    talk().context("with the first policy")?;
+
+    cluster.kubectl(&["-n", name, "delete", "networkpolicy", "web"])?;
+    cluster.settle_flows()?;
+    reachable(cluster, &client.source(), &web.addresses, PORT)?;
+    talk().context("after the last policy")
 }
