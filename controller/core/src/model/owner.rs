@@ -38,7 +38,12 @@ impl<'a> GeneratedFor<'a> {
 
 /// Whether a name has the form `t-NAMESPACE-NAME-HASH-net` of a TenantNetwork's Subnet, which need not exist.
 pub(crate) fn is_named_like_tenant_subnet(name: &str) -> bool {
-    let stem = name.strip_prefix("t-").and_then(|rest| rest.strip_suffix("-net"));
+    name.strip_suffix("-net").is_some_and(is_named_like_tenant_vpc)
+}
+
+/// Whether a name has the form `t-NAMESPACE-NAME-HASH` of a TenantNetwork's Vpc, likewise.
+pub(crate) fn is_named_like_tenant_vpc(name: &str) -> bool {
+    let stem = name.strip_prefix("t-");
     let hash = stem.and_then(|stem| stem.rsplit_once('-')).map(|(_, hash)| hash);
     hash.is_some_and(|hash| hash.len() == 10 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }

@@ -1,5 +1,6 @@
 //! Service links and bandwidth limits of TenantNetworks.
 
+use super::super::backups::Saved;
 use super::*;
 
 pub(super) fn service(bench: &mut Bench, namespace: &str, name: &str, ip: &str, ports: u16) -> ObjectRef {
@@ -50,6 +51,25 @@ fn a_link_survives_a_restart_and_its_removal_leaves_nothing() {
     );
     assert_eq!(bench.api.names(Kind::Vip), []);
     assert!(bench.api.get(&ObjectRef::namespaced(Kind::Service, "a", "shop-exported")).is_none());
+}
+
+#[test]
+fn a_restored_vip_is_deleted_unless_its_vpc_can_return() {
+    let (mut bench, main) = linked();
+    let mut saved = Saved::of(&bench, &bench.api.names(Kind::Vip)[0]);
+    delete(&mut bench, &main);
+    bench.pass(60_000);
+    assert_eq!(bench.api.names(Kind::Vip), []);
+
+    assert_eq!(saved.review(&bench).refusals, [""; 0]);
+    saved.restore(&mut bench);
+    bench.pass(60_000);
+    assert_eq!(bench.api.names(Kind::Vip), []);
+
+    saved.object = cluster(Kind::Vip, "weir-link-red");
+    saved.restore(&mut bench);
+    assert_eq!(bench.api.names(Kind::Vip), [saved.object]);
+    assert_quiet(&mut bench);
 }
 
 #[test]
