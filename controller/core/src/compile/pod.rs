@@ -11,6 +11,7 @@ use std::sync::Arc;
 use crds::{keys, names};
 use ovsdb::Value;
 
+use super::gateway::listed_eips;
 use super::lookup::gateways;
 use super::subnet::localnet::{self, Segment};
 use super::subnet::{acls, gateway};
@@ -281,6 +282,9 @@ fn logical_port(
     let gateway = pod.requests.get(keys::BFD_GATEWAY);
     let is_movable = gateway.is_some_and(|gateway| gateways::is_bfd_replica(view, object, gateway));
     let mut addresses = vec![if is_movable { allocation.mac.to_string() } else { address }];
+    if nic.provider != keys::DEFAULT_PROVIDER && !subnet.spec.vlan.is_empty() {
+        addresses.extend(listed_eips::entry(view, object, allocation));
+    }
     if port_options::flag(&pod.requests, keys::LAYER2_FORWARD) == Some(Ok(true)) {
         addresses.push("unknown".into());
     }

@@ -26,6 +26,7 @@ const REQUESTS: &[&str] = &[
     keys::NORTH_GATEWAY,
     keys::CONNTRACK_LIMIT,
     keys::BFD_GATEWAY,
+    keys::VPC_NAT_GW,
 ];
 
 /// Annotations that are a request until the controller writes `allocated`, and its output afterwards.

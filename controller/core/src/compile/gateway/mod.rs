@@ -3,6 +3,7 @@
 
 mod bfd;
 pub(super) mod egress;
+pub(super) mod listed_eips;
 pub(super) mod nat;
 mod networks;
 mod observability;

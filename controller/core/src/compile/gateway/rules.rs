@@ -33,7 +33,7 @@ struct Eip<'a> {
     gateway: &'a VpcNatGateway,
 }
 
-fn allocation(view: &dyn View, name: &str) -> Outcome<Arc<Allocation>> {
+pub(super) fn allocation(view: &dyn View, name: &str) -> Outcome<Arc<Allocation>> {
     match view.lease(&nat_port(name)) {
         AllocationStatus::Held(allocation) => Ok(allocation),
         AllocationStatus::Refused(reason, message) => {

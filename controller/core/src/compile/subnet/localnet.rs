@@ -8,11 +8,11 @@ use crds::{SubnetSpec, names, net};
 use ovsdb::Value;
 
 use super::super::rows;
+use crate::compile::lookup::routers;
 use crate::compile::view::View;
 use crate::model::compiled::ObjectRef;
-use crate::model::compiled::{Column, Facts, Keep, Kind, RowKey, Table};
+use crate::model::compiled::{Column, Facts, Keep, RowKey, Table};
 use crate::model::io::Config;
-use crate::model::links::Link;
 use crate::model::projected::PodView;
 use crate::model::watched::Node;
 
@@ -109,8 +109,7 @@ pub(super) fn limit_broadcasts(
     if spec.vlan.is_empty() {
         return other_config;
     }
-    let routers = view.stores().linked_objects(Kind::OvnEip, Link::RouterIn(name.clone()));
-    let setting = match routers.take(ROUTERS_WITHOUT_BROADCASTS).count() {
+    let setting = match routers::count_until_limited(view, name) {
         0 => return other_config,
         ROUTERS_WITHOUT_BROADCASTS => Some((KEY, "false")),
         _ => None,

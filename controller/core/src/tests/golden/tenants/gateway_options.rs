@@ -96,3 +96,37 @@ fn a_further_external_subnet_gets_an_interface_once_it_can_be_attached() {
     assert_ready(&bench, &eip);
     assert_quiet(&mut bench);
 }
+
+#[test]
+fn a_nat_gateways_port_lists_its_eips_where_broadcasts_are_limited() {
+    const PORT: &str = "vpc-nat-gw-gw-0.kube-system.wan.kube-system.ovn";
+
+    let mut bench = tenant();
+    bench.verify_every = 1000;
+    let gateway = nat_gateway(&mut bench);
+    start(&mut bench, &system(Kind::StatefulSet, "vpc-nat-gw-gw"), "vpc-nat-gw-gw-0", "n-1");
+    add_pod(&mut bench, "impostor", 9, json!({ keys::VPC_NAT_GW: "gw", keys::NETWORKS: "kube-system/wan" }));
+    let eip = json!({ "natGwDp": "gw", "externalSubnet": "wan", "v4ip": "172.18.0.250" });
+    create(&mut bench, Kind::IptablesEip, "e", eip);
+    let own = port_addresses(&bench, PORT);
+    assert!(!own.contains("172.18.0.250"), "{own}");
+
+    // Vpc `blue` has the first router.
+    for number in 1..crds::scale::ROUTERS_WITHOUT_BROADCASTS {
+        let body = json!({ "spec": { "externalSubnet": "wan", "type": "lrp" } });
+        bench.api.create(&cluster(Kind::OvnEip, &format!("router{number}")), body).unwrap();
+    }
+    bench.pass(60_000);
+    let switches = columns(&bench, "Logical_Switch", &["other_config"]).concat();
+    assert!(switches.contains("broadcast-arps-to-all-routers=false"), "{switches}");
+    assert_eq!(port_addresses(&bench, PORT), format!("{own},{own} 172.18.0.250"));
+    assert!(!port_addresses(&bench, "impostor.web.wan.kube-system.ovn").contains("172.18.0.250"));
+    assert_quiet(&mut bench);
+
+    change(
+        &mut bench,
+        &gateway,
+        json!({ "replicas": 2, "internalSubnets": ["inside"], "bfd": { "enabled": true } }),
+    );
+    assert!(!columns(&bench, "Logical_Switch_Port", &["addresses"]).concat().contains("172.18.0.250"));
+}
