@@ -66,6 +66,13 @@ const PATHS: &[Path] = &[
     ("an egress gateway", "steered", "out", To::Server),
 ];
 
+/// The paths on which the lab's gateway has a smaller MTU towards the client. Its ICMP errors must reach the backend.
+const THROUGH_NARROW_HOP: &[Path] = &[
+    ("a LoadBalancer address of the nodes", "vlan100", "overlay", To::LoadBalancer),
+    ("a LoadBalancer address of a router", "vlan100", "shared", To::LoadBalancer),
+];
+const NARROW: &str = "narrow hop";
+
 /// The paths of an underlay pod in every mode, and those through the VPC's router.
 const ON_VLAN: &[Path] = &[
     ("from the VLAN", "vlan100", "underlay", To::Server),
@@ -103,6 +110,9 @@ pub fn every_path_carries_packets_of_any_size(cluster: &Cluster) -> Result<()> {
             })?;
         }
 
+        // This is last, since the pods remember the MTU.
+        failures.extend(networks::with_narrow_hop(cluster, || ends.check(NARROW, THROUGH_NARROW_HOP))?);
+
         ensure!(failures.is_empty(), "{failures:#?}");
         Ok(())
     })
@@ -124,7 +134,9 @@ impl Ends<'_> {
             let [client, server] = [self.place(client)?, self.place(server)?];
             networks::forget_path_mtus(self.cluster)?;
 
-            for ip in addresses {
+            // The manual has this limit of the userspace datapath.
+            let loses_icmpv6 = mode == NARROW && !lab::kernel::is_used(&self.cluster.lab);
+            for ip in addresses.into_iter().filter(|ip| ip.is_ipv4() || !loses_icmpv6) {
                 let outcome = exchange(&client, SocketAddr::new(ip, port), &server);
                 let line = format!("{mode}: {name}, {ip}");
                 say(format!("{line}: {}", if outcome.is_ok() { "ok" } else { "FAILED" }));

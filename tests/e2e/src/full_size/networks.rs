@@ -135,6 +135,21 @@ pub(super) fn forget_path_mtus(cluster: &Cluster) -> Result<()> {
         .try_for_each(|host| host.shell(&cluster.lab, script).map(drop))
 }
 
+/// Runs a test while the gateway's route to the host on VLAN 100 has a small MTU. That host still offers a full MSS.
+pub(super) fn with_narrow_hop<T>(cluster: &Cluster, test: impl FnOnce() -> Result<T>) -> Result<T> {
+    let routes = |verb: &str| {
+        on_vlan(cluster, Vlan::V100, 2).iter().try_for_each(|host| {
+            let script = format!("ip route {verb} {host} dev {} mtu lock 1280", Vlan::V100.name());
+            Source::Gateway.shell(&cluster.lab, &script).map(drop)
+        })
+    };
+
+    routes("replace")?;
+    let outcome = test();
+    routes("delete")?;
+    outcome
+}
+
 /// Runs a test while all networks but the underlay exist.
 pub(super) fn with(cluster: &Cluster, test: impl FnOnce(&Namespace<'_>) -> Result<()>) -> Result<()> {
     cluster.kubectl(&["label", "node", "n1", "--overwrite", "ovn.kubernetes.io/external-gw=true"])?;
