@@ -191,7 +191,7 @@ spec:
                 description: IGMP and MLD snooping. The querier takes one address.
                 type: boolean
               excludeIps:
-                description: Addresses or ranges a..b that are never chosen dynamically.
+                description: Addresses, CIDRs or ranges a..b that are never chosen dynamically.
                 items:
                   type: string
                 type: array

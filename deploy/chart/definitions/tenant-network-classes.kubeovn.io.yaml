@@ -47,6 +47,9 @@ spec:
                     rule: self.matches(r'^\s*([0-9a-fA-F.:]+/[0-9]{1,3})[\s,]*$')
                 maxItems: 64
                 type: array
+              exclusiveCIDRs:
+                description: Nothing else uses those ranges, so the default VPC rejects connections to them.
+                type: boolean
               externalBandwidth:
                 description: Limits each network's external traffic.
                 properties:
@@ -134,6 +137,12 @@ spec:
               serviceLink:
                 description: Connects each primary network to Services and clients of the default VPC.
                 properties:
+                  blockedCIDRs:
+                    description: Further destinations that natOutgoing does not reach, such as your internal networks.
+                    items:
+                      type: string
+                    maxItems: 64
+                    type: array
                   dns:
                     description: The DNS server. A Vpc has one if this is set, even to {}. A TenantNetwork has one unless its dns is false.
                     properties:
@@ -186,6 +195,9 @@ spec:
                     x-kubernetes-validations:
                     - message: has an unknown field; the known fields are cidrs, hostNetwork, namespaces
                       rule: 'size(dyn(self)) == (has(self.cidrs) ? 1 : 0) + (has(self.hostNetwork) ? 1 : 0) + (has(self.namespaces) ? 1 : 0)'
+                  natOutgoing:
+                    description: Lets pods open connections to hosts outside the cluster, with the address of the link's node.
+                    type: boolean
                   nodeSelector:
                     description: The nodes that may carry the link's traffic. The default prefers those without OVN's databases.
                     properties:
@@ -227,15 +239,15 @@ spec:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
-                - message: has an unknown field; the known fields are dns, exportTo, nodeSelector, sharedServices
-                  rule: 'size(dyn(self)) == (has(self.dns) ? 1 : 0) + (has(self.exportTo) ? 1 : 0) + (has(self.nodeSelector) ? 1 : 0) + (has(self.sharedServices) ? 1 : 0)'
+                - message: has an unknown field; the known fields are blockedCIDRs, dns, exportTo, natOutgoing, nodeSelector, sharedServices
+                  rule: 'size(dyn(self)) == (has(self.blockedCIDRs) ? 1 : 0) + (has(self.dns) ? 1 : 0) + (has(self.exportTo) ? 1 : 0) + (has(self.natOutgoing) ? 1 : 0) + (has(self.nodeSelector) ? 1 : 0) + (has(self.sharedServices) ? 1 : 0)'
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
             - message: allowedCIDRs needs at least one CIDR
               rule: has(self.allowedCIDRs) && size(self.allowedCIDRs) > 0
-            - message: has an unknown field; the known fields are allowDefaultNetwork, allowedCIDRs, externalBandwidth, externalSubnet, namespaceSelector, quota, serverSocket, serviceLink
-              rule: 'size(dyn(self)) == (has(self.allowDefaultNetwork) ? 1 : 0) + (has(self.allowedCIDRs) ? 1 : 0) + (has(self.externalBandwidth) ? 1 : 0) + (has(self.externalSubnet) ? 1 : 0) + (has(self.namespaceSelector) ? 1 : 0) + (has(self.quota) ? 1 : 0) + (has(self.serverSocket) ? 1 : 0) + (has(self.serviceLink) ? 1 : 0)'
+            - message: has an unknown field; the known fields are allowDefaultNetwork, allowedCIDRs, exclusiveCIDRs, externalBandwidth, externalSubnet, namespaceSelector, quota, serverSocket, serviceLink
+              rule: 'size(dyn(self)) == (has(self.allowDefaultNetwork) ? 1 : 0) + (has(self.allowedCIDRs) ? 1 : 0) + (has(self.exclusiveCIDRs) ? 1 : 0) + (has(self.externalBandwidth) ? 1 : 0) + (has(self.externalSubnet) ? 1 : 0) + (has(self.namespaceSelector) ? 1 : 0) + (has(self.quota) ? 1 : 0) + (has(self.serverSocket) ? 1 : 0) + (has(self.serviceLink) ? 1 : 0)'
           status:
             properties:
               conditions:

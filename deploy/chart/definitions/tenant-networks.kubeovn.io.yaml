@@ -63,13 +63,13 @@ spec:
                 description: Run a DNS server in a primary network; true by default.
                 type: boolean
               exportedServices:
-                description: The namespace's Services that the clients of its class may reach.
+                description: The namespace's Services that the clients of its class may reach, or * for all.
                 items:
                   maxLength: 63
                   type: string
                   x-kubernetes-validations:
-                  - message: must consist of lower-case letters, digits and inner dashes
-                    rule: self.matches(r'^\s*([a-z0-9]([-a-z0-9]*[a-z0-9])?)[\s,]*$')
+                  - message: must consist of lower-case letters, digits and inner dashes, or be *
+                    rule: self.matches(r'^\s*([a-z0-9]([-a-z0-9]*[a-z0-9])?|[*])[\s,]*$')
                 maxItems: 64
                 type: array
                 x-kubernetes-list-type: set

@@ -101,6 +101,10 @@ spec:
                     minimum: 1
                     type: integer
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are enabled, minRX, minTX, multiplier
+                  rule: 'size(dyn(self)) == (has(self.enabled) ? 1 : 0) + (has(self.minRX) ? 1 : 0) + (has(self.minTX) ? 1 : 0) + (has(self.multiplier) ? 1 : 0)'
               bgpConf:
                 description: BgpConf whose neighbors it exchanges routes with.
                 type: string
@@ -360,6 +364,11 @@ spec:
                       - message: A podSelector needs matchLabels or matchExpressions.
                         rule: size(self.matchLabels) != 0 || size(self.matchExpressions) != 0
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                  x-kubernetes-validations:
+                  - message: has an unknown field; the known fields are namespaceSelector, podSelector
+                    rule: 'size(dyn(self)) == (has(self.namespaceSelector) ? 1 : 0) + (has(self.podSelector) ? 1 : 0)'
+                maxItems: 32768
                 type: array
               tolerations:
                 description: As in a pod's spec.

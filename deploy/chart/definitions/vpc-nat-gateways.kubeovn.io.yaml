@@ -84,6 +84,10 @@ spec:
                     minimum: 1
                     type: integer
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are enabled, minRX, minTX, multiplier
+                  rule: 'size(dyn(self)) == (has(self.enabled) ? 1 : 0) + (has(self.minRX) ? 1 : 0) + (has(self.minTX) ? 1 : 0) + (has(self.multiplier) ? 1 : 0)'
               bgpPasswordSecretRef:
                 description: The Secret with the TCP MD5 password. It takes precedence over bgpSpeaker.password.
                 properties:

@@ -108,7 +108,7 @@ spec:
                 description: Connect to the default external subnet.
                 type: boolean
               exportedServices:
-                description: The VPC's Services that the clients in serviceLink.exportTo may reach, each as NAMESPACE/NAME.
+                description: The VPC's Services that the clients in serviceLink.exportTo may reach, each as NAMESPACE/NAME or NAMESPACE/*.
                 items:
                   type: string
                 maxItems: 8192
@@ -166,6 +166,12 @@ spec:
               serviceLink:
                 description: Connects a custom VPC to Services and clients of the default VPC.
                 properties:
+                  blockedCIDRs:
+                    description: Further destinations that natOutgoing does not reach, such as your internal networks.
+                    items:
+                      type: string
+                    maxItems: 64
+                    type: array
                   dns:
                     description: The DNS server. A Vpc has one if this is set, even to {}. A TenantNetwork has one unless its dns is false.
                     properties:
@@ -218,6 +224,9 @@ spec:
                     x-kubernetes-validations:
                     - message: has an unknown field; the known fields are cidrs, hostNetwork, namespaces
                       rule: 'size(dyn(self)) == (has(self.cidrs) ? 1 : 0) + (has(self.hostNetwork) ? 1 : 0) + (has(self.namespaces) ? 1 : 0)'
+                  natOutgoing:
+                    description: Lets pods open connections to hosts outside the cluster, with the address of the link's node.
+                    type: boolean
                   nodeSelector:
                     description: The nodes that may carry the link's traffic. The default prefers those without OVN's databases.
                     properties:
@@ -259,8 +268,8 @@ spec:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
-                - message: has an unknown field; the known fields are dns, exportTo, nodeSelector, sharedServices
-                  rule: 'size(dyn(self)) == (has(self.dns) ? 1 : 0) + (has(self.exportTo) ? 1 : 0) + (has(self.nodeSelector) ? 1 : 0) + (has(self.sharedServices) ? 1 : 0)'
+                - message: has an unknown field; the known fields are blockedCIDRs, dns, exportTo, natOutgoing, nodeSelector, sharedServices
+                  rule: 'size(dyn(self)) == (has(self.blockedCIDRs) ? 1 : 0) + (has(self.dns) ? 1 : 0) + (has(self.exportTo) ? 1 : 0) + (has(self.natOutgoing) ? 1 : 0) + (has(self.nodeSelector) ? 1 : 0) + (has(self.sharedServices) ? 1 : 0)'
               staticRoutes:
                 description: Routes of the VPC's router.
                 items:
