@@ -44,7 +44,8 @@ pub(crate) fn find(view: &dyn View, vpc: &str, ip: IpAddr, port: Option<u16>) ->
     let is_dns = port == Some(dns::PORT) && dns::peers::addresses(view, vpc).contains(&ip);
     let crosses = is_dns || service.is_some() || INNER_ADDRESSES.contains(&ip);
 
-    let mut shared_ports = if service.is_some() { shared_ports::of(view, vpc) } else { Vec::new() };
+    let found = service.as_deref().and_then(|entry| shared::find(view, entry).ok());
+    let mut shared_ports = found.map(|it| shared_ports::of_service(view, it)).unwrap_or_default();
     shared_ports.retain(|it| it.vip.ip() == ip && Some(it.vip.port()) == port);
     crosses.then(|| FarEnd { vpc: default.to_string(), service, is_dns, shared_ports })
 }

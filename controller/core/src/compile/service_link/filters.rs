@@ -51,7 +51,7 @@ pub(super) fn add(link: &Link<'_>, vips: &BTreeSet<IpAddr>, backends: &BTreeSet<
 fn outbound(link: &Link<'_>, vips: &[IpNet], facts: &mut Facts) {
     let vpc = RowKey::new(Table::LogicalRouter, link.name().clone());
     let switch = link.switch();
-    let from_vpc = format!("inport == {:?}", names::switch_port(&switch.key, &vpc.key));
+    let from_vpc = from_vpc(link);
     let subnets = link.subnets.iter().map(|(name, _)| format!("{:?}", names::router_port(&vpc.key, name)));
     let subnets = Vec::from_iter(subnets).join(", ");
     for ip in link.address.ips() {
@@ -85,6 +85,11 @@ pub(super) fn revoke(link: &Link<'_>, ports: &TargetPorts, facts: &mut Facts) {
             policy(&router, REVOKE, &format!("{} && !ct.rpl && {ports}", from_default_vpc(&router)), facts);
         }
     }
+}
+
+/// The match on the inner switch of what the VPC sends.
+pub(super) fn from_vpc(link: &Link<'_>) -> String {
+    format!("inport == {:?}", names::switch_port(&link.switch().key, link.name()))
 }
 
 fn from_default_vpc(router: &RowKey) -> String {

@@ -70,7 +70,7 @@ pub(super) fn add(link: &Link<'_>, spec: &VpcSpec, facts: &mut Facts) -> Outcome
     rows::need(facts, SharedUnit::LinkOutside);
     let router = RowKey::new(Table::LogicalRouter, link.name().clone());
     let switch = link.switch();
-    let from_vpc = format!("inport == {:?}", names::switch_port(&switch.key, &router.key));
+    let from_vpc = filters::from_vpc(link);
 
     for ip in link.address.ips() {
         topology::route_to_link(link, IpNet::new_assert(ip, 0), facts);

@@ -8,7 +8,7 @@ use super::{settings, shared};
 use crate::compile::acl::{Addresses, Rule};
 use crate::compile::view::View;
 use crate::model::selector::PodSelector;
-use crate::model::watched::{Peer, PolicyRule, Ports, Protocol};
+use crate::model::watched::{Parsed, Peer, PolicyRule, Ports, Protocol, ServiceSpec};
 use crate::stores::StoreReader;
 
 /// One port of one ClusterIP of a shared Service.
@@ -34,29 +34,33 @@ pub(crate) enum Coverage {
     All,
 }
 
-/// The ports that a VPC's link shares. Endpoints count whether or not they are ready, so that readiness changes no ACL.
-pub(crate) fn of(view: &dyn View, vpc: &str) -> Vec<SharedPort> {
+/// The ports that a VPC's link shares.
+pub(in crate::compile) fn of(view: &dyn View, vpc: &str) -> Vec<SharedPort> {
     let link = settings::of(view, vpc).and_then(|(_, fields)| fields.service_link).unwrap_or_default();
-    let mut ports = Vec::new();
-    for service in link.shared_services.iter().flat_map(|entry| shared::find(view, entry)) {
-        let namespace = &service.meta.namespace;
-        let mut backends = shared::backends(view, service);
-        // No selector matches a deleted pod, whose endpoint is about to go.
-        backends.retain(|it| it.endpoint.pod.as_ref().is_none_or(|pod| view.pod(namespace, pod).is_some()));
+    let services = link.shared_services.iter().flat_map(|entry| shared::find(view, entry));
+    services.flat_map(|service| of_service(view, service)).collect()
+}
 
-        for ip in &service.spec.cluster_ips {
-            for port in &service.spec.ports {
-                let targets = backends.iter().filter_map(|backend| {
-                    Some(Target { address: backend.target(*ip, port)?, pod: backend.endpoint.pod.clone() })
-                });
-                ports.push(SharedPort {
-                    namespace: namespace.clone(),
-                    service: service.meta.name.clone(),
-                    protocol: port.protocol,
-                    vip: SocketAddr::new(*ip, port.port),
-                    targets: targets.collect(),
-                });
-            }
+/// Endpoints count whether or not they are ready, so that readiness changes no ACL.
+pub(super) fn of_service(view: &dyn View, service: &Parsed<ServiceSpec>) -> Vec<SharedPort> {
+    let namespace = &service.meta.namespace;
+    let mut backends = shared::backends(view, service);
+    // No selector matches a deleted pod, whose endpoint is about to go.
+    backends.retain(|it| it.endpoint.pod.as_ref().is_none_or(|pod| view.pod(namespace, pod).is_some()));
+
+    let mut ports = Vec::new();
+    for ip in &service.spec.cluster_ips {
+        for port in &service.spec.ports {
+            let targets = backends.iter().filter_map(|backend| {
+                Some(Target { address: backend.target(*ip, port)?, pod: backend.endpoint.pod.clone() })
+            });
+            ports.push(SharedPort {
+                namespace: namespace.clone(),
+                service: service.meta.name.clone(),
+                protocol: port.protocol,
+                vip: SocketAddr::new(*ip, port.port),
+                targets: targets.collect(),
+            });
         }
     }
     ports
