@@ -93,6 +93,10 @@ keys! {
     DNS_NAMESPACES = "dns_namespaces";
     /// DNS pod of a service link: its Corefile.
     COREFILE = "corefile";
+    /// Subnet or IPPool: label, the routed class that it was generated for.
+    ROUTED_CLASS_LABEL = "routed-class";
+    /// That Subnet: a [`crate::routed::Record`] as JSON.
+    ROUTED_SETTINGS = "routed_settings";
     /// Vip: label, holds the addresses of a service link.
     SERVICE_LINK_LABEL = "service-link";
     /// That Vip: the node that carries the link.

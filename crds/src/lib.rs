@@ -17,6 +17,7 @@ pub mod names;
 pub mod net;
 pub mod ovn_release;
 pub mod protected;
+pub mod routed;
 pub mod scale;
 pub mod schema;
 pub mod selector;

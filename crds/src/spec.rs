@@ -240,6 +240,42 @@ fields! {
         pub replicas: Option<i32>,
     }
 
+    /// The networks of a routed class.
+    #[schemars(extend("required" = ["cidrs"]))]
+    pub struct Routed {
+        /// The ranges from which namespaces get their blocks. Nothing that the cluster reaches may use them.
+        #[schemars(length(min = 1, max = 64))]
+        pub cidrs: Vec<String>,
+        /// The addresses in a block, a power of two; 256 by default. A namespace gets more blocks up to quota.addresses.
+        #[schemars(range(min = 8, max = 4096))]
+        pub block_size: Option<i32>,
+        /// The Services of the default network that pods may reach, each as NAMESPACE/NAME, such as default/kubernetes.
+        #[schemars(length(max = 64))]
+        pub shared_services: Vec<String>,
+        /// Who may reach the tenants' pods and Services; nobody by default.
+        pub clients: ExportClients,
+        /// The CIDRs from which the tenants' NodePorts and LoadBalancer addresses answer. It needs clients.hostNetwork.
+        #[schemars(length(max = 64))]
+        pub external_clients: Vec<String>,
+        /// Lets pods open connections to hosts outside the cluster, with the address of their node.
+        pub nat_outgoing: bool,
+        /// Further destinations that natOutgoing does not reach, such as your internal networks.
+        #[serde(rename = "blockedCIDRs")]
+        #[schemars(length(max = 64))]
+        pub blocked_cidrs: Vec<String>,
+        /// The DNS server that all routed classes share.
+        pub dns: RoutedDns,
+    }
+
+    /// The DNS server of routed classes.
+    pub struct RoutedDns {
+        /// Whether it resolves names outside the cluster for this class; true by default.
+        pub outside_names: Option<bool>,
+        /// The number of its pods; 2 by default. The largest number of any class applies.
+        #[schemars(range(min = 1, max = 64))]
+        pub replicas: Option<i32>,
+    }
+
     /// The added fields of OvnEip.
     pub struct OvnEipFields {
         /// Limits the traffic of its addresses on the external network.

@@ -3,7 +3,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use crate::Condition;
-use crate::spec::{Bandwidth, ServiceLink};
+use crate::spec::{Bandwidth, Routed, ServiceLink};
 
 object! {
     /// Spec of a TenantNetwork.
@@ -87,6 +87,8 @@ object! {
     pub struct TenantNetworkClassSpec {
         /// The restricted namespaces that it applies to.
         pub namespace_selector: LabelSelector,
+        /// Gives each namespace an isolated network with unique addresses, without a TenantNetwork.
+        pub routed: Option<Routed>,
         /// The ranges that networks must lie in.
         #[serde(rename = "allowedCIDRs")]
         pub allowed_cidrs: Vec<String>,

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::object::Kind;
-use crate::spec::{Bandwidth, ServiceLink};
+use crate::spec::{Bandwidth, Routed, ServiceLink};
 use crate::{TenantNetwork, TenantNetworkClass, TenantQuota};
 
 const LABEL: &str = "[a-z0-9]([-a-z0-9]*[a-z0-9])?";
@@ -91,6 +91,12 @@ pub(super) fn class() -> Definition {
             "namespaceSelector",
             closed_selector().about("The restricted namespaces that it applies to; all by default."),
         ),
+        (
+            "routed",
+            derived::of::<Routed>().about(
+                "Gives each namespace an isolated network with unique addresses, without a TenantNetwork.",
+            ),
+        ),
         ("allowedCIDRs", allowed.about("The ranges that networks must lie in.")),
         (
             "exclusiveCIDRs",
@@ -115,7 +121,10 @@ pub(super) fn class() -> Definition {
         ),
         ("externalBandwidth", derived::of::<Bandwidth>().about("Limits each network's external traffic.")),
     ])
-    .rule("has(self.allowedCIDRs) && size(self.allowedCIDRs) > 0", "allowedCIDRs needs at least one CIDR");
+    .rule(
+        "has(self.routed) || has(self.allowedCIDRs) && size(self.allowedCIDRs) > 0",
+        "allowedCIDRs needs at least one CIDR, unless the class is routed",
+    );
     Definition::strict(TenantNetworkClass::INFO, spec.closed())
         .status(object([("conditions", conditions())]))
         .columns([
@@ -123,5 +132,6 @@ pub(super) fn class() -> Definition {
             column("External", ".spec.externalSubnet"),
             column("Ready", READY),
             age("Age"),
+            column("Routed", ".spec.routed.cidrs").wide(),
         ])
 }
