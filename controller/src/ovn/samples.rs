@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use crds::flows::{COLLECTOR_SET, DENIED_BIT, EGRESS_BIT, Rule};
-use crds::names;
+use crds::{names, routed};
 use ovsdb::{Operation, Options, Replica, Row, Uuid, Value};
 use tokio::time::Instant;
 
@@ -224,6 +224,12 @@ fn describe(acl: &Row, groups: &HashMap<&str, &Row>) -> Option<(Ranked, u32)> {
     let index = acl.str("name").and_then(|name| name.rsplit('/').next()?.parse().ok());
     let rule = if let Some(node) = id("node") {
         Rule::new("Node", node, None)
+    } else if let Some(class) = acl
+        .str("name")
+        .filter(|_| routed::is_segment(parent))
+        .and_then(|name| name.strip_prefix(routed::ACL_PREFIX))
+    {
+        Rule::new("TenantNetworkClass", class, None)
     } else if rank == (3, 0) {
         Rule::new("Default", "", None)
     } else if let Some((kind, name)) = names::admin_policy(parent) {

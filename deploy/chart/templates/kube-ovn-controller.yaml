@@ -53,7 +53,7 @@ rules:
     resources: ["*"]
     verbs: [get, list, watch, patch, update]
   - apiGroups: [kubeovn.io]
-    resources: [subnets, vpcs, ips, ovn-eips, vips, switch-lb-rules, vpc-dnses, ovn-snat-rules, dnsnameresolvers]
+    resources: [subnets, vpcs, ips, ippools, ovn-eips, vips, switch-lb-rules, vpc-dnses, ovn-snat-rules, dnsnameresolvers]
     verbs: [create, delete]
   # The defaults of --network-type=vlan.
   - apiGroups: [kubeovn.io]

@@ -38,6 +38,7 @@ impl Balancer {
                 affinity,
                 template: None,
                 retransmits: false,
+                cluster_dns: false,
                 shard: None,
             })
         })
@@ -78,7 +79,7 @@ impl Balancer {
     }
 
     fn is_standard(&self) -> bool {
-        self.template.is_none() && self.custom_timeout().is_none() && !self.retransmits
+        self.template.is_none() && self.custom_timeout().is_none() && !self.retransmits && !self.cluster_dns
     }
 
     fn custom_timeout(&self) -> Option<u16> {
@@ -96,6 +97,7 @@ impl Balancer {
         name.extend(self.custom_timeout().map(|seconds| format!("-{seconds}s")));
         name.extend(self.template.map(|family| format!("-local-{family}")));
         name.extend(self.retransmits.then_some("-retransmits"));
+        name.extend(self.cluster_dns.then_some("-dns"));
         name.extend(self.shard.map(|shard| format!("-shard-{shard}")));
         RowKey::new(Table::LoadBalancer, name)
     }
@@ -202,9 +204,10 @@ pub(super) fn switches(view: &dyn View, vpc: &str) -> Vec<RowKey> {
 /// A load balancer that is created on demand.
 pub(super) fn extra(view: &dyn View, balancer: &Balancer, facts: &mut Facts) {
     balancer.add(view, facts);
-    facts.members.extend(
-        switches(view, &balancer.vpc).into_iter().map(|switch| balancer.attach(view.config(), switch)),
-    );
+
+    let mut switches = switches(view, &balancer.vpc);
+    switches.retain(|switch| !(balancer.cluster_dns && crds::routed::is_segment(&switch.key)));
+    facts.members.extend(switches.into_iter().map(|switch| balancer.attach(view.config(), switch)));
 }
 
 /// The common name of the address sets of a VPC's ClusterIPs.

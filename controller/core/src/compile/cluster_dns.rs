@@ -19,6 +19,11 @@ pub(super) fn service(view: &dyn View) -> Option<&Parsed<ServiceSpec>> {
     stores.find(SYSTEM_NAMESPACE, CLUSTER_DNS_LABEL.1).or_else(labelled)
 }
 
+/// Whether a Service is that one.
+pub(super) fn is(view: &dyn View, namespace: &str, name: &str) -> bool {
+    namespace == SYSTEM_NAMESPACE && service(view).is_some_and(|dns| *dns.meta.name == *name)
+}
+
 /// The image of the Deployment with kubeadm's name, or else of the oldest CoreDNS with the label.
 pub(super) fn image(view: &dyn View) -> Option<&str> {
     fn image_of(object: &Object) -> Option<&str> {

@@ -7,7 +7,7 @@ use crds::{Count, names};
 use ovsdb::Value;
 use serde_json::json;
 
-use super::rows;
+use super::{routed, rows};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Keep, Kind, ObjectRef, RowKey, Table};
 use crate::model::projected::{IpPoolView, PoolUsage, Usage};
@@ -17,6 +17,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let mut facts = Facts::default();
     let Some(pool) = view.ippool(name) else { return facts };
     let object = ObjectRef::cluster(Kind::IpPool, name.clone());
+    routed::blocks::collect(view, &object, &pool, &mut facts);
     let set = names::dot_form(name);
     if let Some(addresses) = &pool.address_set {
         rows::root(Table::AddressSet, &set)

@@ -30,6 +30,7 @@
 //! | domain_names | the DNSNameResolvers of a cluster-wide policy, and their address sets |
 //! | host_firewall | the condition of a HostFirewall |
 //! | tenant_network | the Vpc, Subnet, DNS and NAT of a TenantNetwork |
+//! | routed | the Subnets, IPPools, ACLs and DNS server of routed classes |
 //! | shared | address sets, load balancers and routing that other units need |
 //! | retained | port and IP object of a retained address |
 //! | other | a condition or event on objects of unsupported kinds |
@@ -68,6 +69,7 @@ mod restored;
 mod restricted;
 mod retained;
 mod revocation;
+pub(crate) mod routed;
 pub(crate) mod rows;
 mod rule_balancer;
 mod security_group;
@@ -217,6 +219,11 @@ fn shared(view: &dyn view::View, unit: &SharedUnit) -> Facts {
             service_link::shared::compile(view, namespace, name, &mut facts)
         }
         SharedUnit::Revocation(subnet, direction) => revocation::compile(view, subnet, direction, &mut facts),
+        SharedUnit::RoutedAccess(segment) => routed::access::compile(view, segment, &mut facts),
+        SharedUnit::RoutedService(segment, entry) => {
+            routed::shared::compile(view, segment, entry, &mut facts)
+        }
+        SharedUnit::RoutedDns => routed::dns::compile(view, &mut facts),
         SharedUnit::VipEgress => vip_egress::compile(view, &mut facts),
         SharedUnit::DenyAll => security_group::deny_all(&mut facts),
         SharedUnit::FloatingIps(vpc) => nat::hairpin(view, vpc, &mut facts),

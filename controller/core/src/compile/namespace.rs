@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crds::keys;
 
-use super::{meters, policy, restricted, rows};
+use super::{meters, policy, restricted, routed, rows};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 
@@ -17,6 +17,11 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     policy::isolate_refused(view, name, &mut facts);
     if view.stores().is_restricted(name) {
         meters::log(view, "namespace", name, &mut facts);
+    }
+    let awaits_block = routed::tenant::compile(view, name, &mut facts);
+    if awaits_block {
+        // After a restore, the annotations name its former blocks.
+        return facts;
     }
     let bound = view.namespace_subnets(name);
     let subnets: Vec<_> = bound.iter().filter_map(|s| view.subnet(s).map(|seen| (s, seen))).collect();

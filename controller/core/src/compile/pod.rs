@@ -15,12 +15,13 @@ use super::gateway::listed_eips;
 use super::lookup::gateways;
 use super::subnet::localnet::{self, Segment};
 use super::subnet::{acls, gateway};
-use super::{dhcp, nat, restored, restricted, rows, security_group, selected, steering, u2o, vip};
+use super::{dhcp, nat, restored, restricted, routed, rows, security_group, selected, steering, u2o, vip};
 use crate::compile::view::View;
 use crate::model::compiled::{
     Column, EventFact, Facts, Fields, Gate, Gone, Keep, Kind, KubeFact, ObjectRef, RowKey, Table,
 };
 use crate::model::io::Config;
+use crate::model::isolation::NOT_ADMITTED;
 use crate::model::port_options;
 use crate::model::projected::{
     Allocation, AllocationStatus, INSTANCE, Interface, Interfaces, MACHINE, Placement, PodView, SubnetView,
@@ -174,6 +175,12 @@ fn interface(
         return None;
     };
     if !restricted::check_admitted(view, (object, &pod.uid), (&allocation.subnet, &subnet), facts) {
+        return None;
+    }
+    if routed::blocks::is_foreign(view, nic.namespace, &allocation) {
+        let message =
+            format!("{} is in no block of this namespace; this pod is disconnected", allocation.joined(","));
+        rows::warning(facts, object, &pod.uid, NOT_ADMITTED, &message);
         return None;
     }
     let confined = restricted::confine(view, object, nic.serving, &allocation, facts);

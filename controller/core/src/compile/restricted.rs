@@ -17,7 +17,8 @@ use crate::stores::Refusal;
 /// The annotations that bypass routing or filtering, beside those of port security.
 const BYPASSES: [&str; 4] = [keys::LAYER2_FORWARD, keys::NORTH_GATEWAY, keys::EIP, keys::SNAT];
 
-/// The pod without what a restricted namespace may not ask for; `None` in other namespaces.
+/// The pod without what a restricted namespace may not ask for; `None` in other namespaces. A port in a routed class's
+/// segment stays confined after its namespace has lost the label.
 pub(super) fn confine(
     view: &dyn View,
     object: &ObjectRef,
@@ -25,7 +26,7 @@ pub(super) fn confine(
     allocation: &Allocation,
     facts: &mut Facts,
 ) -> Option<PodView> {
-    if !view.stores().is_restricted(&object.namespace) {
+    if !view.stores().is_restricted(&object.namespace) && !crds::routed::is_segment(&allocation.subnet) {
         return None;
     }
     let is_off = |key| port_options::flag(&pod.requests, key).map(|flag| flag == Ok(false));

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::num::NonZeroU16;
 use std::sync::Arc;
 
-use crds::{keys, names, net};
+use crds::{keys, names, net, routed};
 
 use super::compiled::Kind;
 use super::host_addresses;
@@ -52,6 +52,12 @@ pub(crate) enum Link {
     ServiceIn(Arc<str>),
     /// A Service with a LoadBalancer address or `externalIPs`.
     ExternalAddresses,
+    /// A Subnet of a routed class.
+    Segment,
+    /// The segment of an IPPool that is a block.
+    BlockIn(Arc<str>),
+    /// The namespace that has such a block.
+    BlockOf(Arc<str>),
     /// A name in OVN, where dashes and dots are the same.
     DotForm(Arc<str>),
     // The constants and functions below describe the remaining variants.
@@ -212,7 +218,14 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
                 node_ports.any(|port| !ServiceSpec::NODE_PORTS.contains(&port)).then_some(UNUSUAL_NODE_PORT),
             );
         }
+        Object::IpPool(pool) => {
+            if let Some(segment) = routed::segment_of(&meta.name) {
+                links.push(Link::BlockIn(segment.into()));
+                links.extend(pool.spec.namespaces.first().map(|name| Link::BlockOf(name.as_str().into())));
+            }
+        }
         Object::Subnet(subnet) => {
+            links.extend(routed::is_segment(&meta.name).then_some(Link::Segment));
             let has_pods = *meta.name != *crds::service_link::SUBNET;
             links
                 .extend((has_pods && subnet.spec.enable_lb == Some(false)).then_some(WITHOUT_LOAD_BALANCERS));

@@ -98,6 +98,8 @@ pub const OWN_REASONS: &[&str] = &[
     // A TenantNetworkClass does not allow a network.
     "NotAllowed",
     "QuotaExceeded",
+    // A routed class has no block left.
+    "RangeExhausted",
     // A pod's node lacks the provider network of its subnet.
     "ProviderNetworkUnavailable",
     // A restored pod cannot have its former addresses.

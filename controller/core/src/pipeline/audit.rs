@@ -26,8 +26,8 @@ pub(super) struct Seen<'a> {
     /// The node that recorded it.
     pub(super) node: &'a str,
     pub(super) egress: bool,
-    /// The destination is the DNS address of a service link.
-    pub(super) to_link_dns: bool,
+    /// The destination is the DNS address of a service link, or the DNS server of routed classes.
+    pub(super) to_tenant_dns: bool,
     /// The destination, if it is a Service behind such a link.
     pub(super) shared_port: Option<SharedPort>,
     /// The source and the destination.
@@ -136,7 +136,7 @@ impl Seen<'_> {
     fn matches(&self, rule: &PolicyRule) -> bool {
         let is_dns_rule =
             |(protocol, _)| dns::peers::protocols(self.world.stores(), rule).contains(&protocol);
-        if self.to_link_dns && self.port.is_some_and(is_dns_rule) {
+        if self.to_tenant_dns && self.port.is_some_and(is_dns_rule) {
             return true;
         }
 

@@ -197,10 +197,17 @@ impl<'a> StoreReader<'a> {
         if self.is_restricted(namespace) && self.unreadable().any(Kind::is_tenant_kind) {
             return Some("the controller cannot list TenantNetworks and their classes".into());
         }
-        self.needs_own_network(namespace)
+        let routed = self.class(namespace).filter(|class| class.spec.routed.is_some());
+        match routed {
+            Some(class) => Some(format!(
+                "namespace {namespace} has no block of TenantNetworkClass {} yet; see the class's conditions",
+                class.meta.name
+            )),
+            None => self.needs_own_network(namespace),
+        }
     }
 
-    /// The reason that the known TenantNetworks and classes give for that.
+    /// Why they wait for a TenantNetwork, as far as those and their classes are known.
     pub(super) fn needs_own_network(self, namespace: &Arc<str>) -> Option<String> {
         if !self.is_restricted(namespace) {
             return None;
@@ -210,7 +217,9 @@ impl<'a> StoreReader<'a> {
             let name = &primary.meta.name;
             return Some(format!("TenantNetwork {namespace}/{name} is not in use yet; see its conditions"));
         }
-        let class = self.class(namespace).filter(|class| !class.spec.allow_default_network)?;
+        let class = self
+            .class(namespace)
+            .filter(|class| !class.spec.allow_default_network && class.spec.routed.is_none())?;
         Some(format!(
             "namespace {namespace} has no primary TenantNetwork, which TenantNetworkClass {} requires",
             class.meta.name
@@ -234,6 +243,12 @@ impl<'a> StoreReader<'a> {
         }
         if let Some(refusal) = self.vpc_refusal(config, namespace, &subnet.vpc) {
             return (!self.is_gateway(config, (namespace, pod), (name, subnet))).then_some(refusal);
+        }
+        if crds::routed::is_segment(name) {
+            if self.is_restricted(namespace) && bound().contains(name) {
+                return None;
+            }
+            return refuse(format!("subnet {name} is reserved for the namespaces that have a block in it"));
         }
         if self.is_granted(namespace, subnet) {
             return None;

@@ -506,7 +506,9 @@ impl World {
         self.allocations.exhausted.retain(|(subnets, _), _| !subnets.contains(&allocation.subnet));
         self.allocations.retry_in(&allocation.subnet);
         // It counted towards a quota.
-        if self.stores().tenant_of(Kind::Subnet, &allocation.subnet).is_some() {
+        if crds::routed::is_segment(&allocation.subnet)
+            || self.stores().tenant_of(Kind::Subnet, &allocation.subnet).is_some()
+        {
             self.allocations.retry_refused();
         }
     }

@@ -63,6 +63,7 @@ impl World {
                 let node = self.pod_view(namespace, name).and_then(|pod| self.nodes.get(&pod.node));
                 self.narrow_to(node.map(|node| &*node.object), request)
                     .and_then(|()| self.check_quota(namespace, request))
+                    .and_then(|()| check_block_quota(self, namespace, request))
             }
             // These name the address that they had before a restart.
             Owner::Vip(_) | Owner::Eip(_) | Owner::Nat(_) if request.v4.is_none() && request.v6.is_none() => {
@@ -195,6 +196,29 @@ impl World {
         }
         Ok(())
     }
+}
+
+/// The same quota for the blocks of a routed class. Without a class, the blocks are the only limit.
+fn check_block_quota(world: &World, namespace: &Arc<str>, request: &Request) -> Result<(), String> {
+    if !request.subnets.iter().any(|subnet| crds::routed::is_segment(subnet)) {
+        return Ok(());
+    }
+    let Some(class) = world.stores().class(namespace) else { return Ok(()) };
+
+    let pools = world.namespace_pools(namespace);
+    let usages =
+        pools.iter().filter_map(|pool| Some(world.ipam.pool_usage(crds::routed::segment_of(pool)?, pool)));
+    let used: u128 = usages.map(|usage| usage.v4_using.max(usage.v6_using)).sum();
+
+    let limit = class.spec.quota.addresses();
+    if used >= limit.into() {
+        return Err(format!(
+            "namespace {namespace} has used its {limit} addresses; delete unused pods, or raise quota.addresses of \
+             TenantNetworkClass {}",
+            class.meta.name
+        ));
+    }
+    Ok(())
 }
 
 /// Removes the alternatives that have an obstacle, and fails with the first if that leaves none.

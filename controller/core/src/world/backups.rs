@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crds::keys;
+use crds::{keys, routed};
 
 use super::allocations::Owner;
 use super::ip_requests::{Demand, RequestState};
@@ -29,7 +29,7 @@ fn is_starting(pod: &Pod) -> bool {
 }
 
 /// The subnets for an interface whose annotations name `named`. A TenantNetwork's Subnet has the network's UID in its
-/// name, so a restored pod follows to the network that has taken its place.
+/// name, so a restored pod follows to the network that has taken its place. So it does to its namespace's new block.
 pub(super) fn follow_network(
     world: &World,
     pod: &Meta,
@@ -37,13 +37,18 @@ pub(super) fn follow_network(
     named: Vec<Arc<str>>,
 ) -> Result<Vec<Arc<str>>, Error> {
     let [former] = &named[..] else { return Ok(named) };
-    if !is_named_like_tenant_subnet(former) {
+    if !is_named_like_tenant_subnet(former) && !routed::is_segment(former) {
         return Ok(named);
     }
     let was_served = pod.annotations.contains_key(&keys::pod_key(provider, "cidr"));
     let stored = world.stored_pod(&pod.namespace, &pod.name).filter(|it| it.object.meta.uid == pod.uid);
     if !was_served || stored.is_some_and(|stored| !is_starting(&stored.object)) {
         return Ok(named);
+    }
+
+    if routed::is_segment(former) {
+        let current = world.namespace_subnets(&pod.namespace);
+        return Ok(if current.contains(former) { named } else { current.to_vec() });
     }
 
     let stores = world.stores();
@@ -106,7 +111,11 @@ pub(super) fn replacement(world: &World, pod: &Pod, owner: &Owner, request: &Req
 
     // A missing grant may still come, and is no reason to give anything up.
     let without_mac = Request { mac: None, ..request.clone() };
-    let RequestState::Demand(_) = world.admit(owner, demand(&without_mac)) else { return None };
+    let without_addresses = Request { v4: None, v6: None, ..without_mac.clone() };
+    // But a routed namespace that has another block does not get its former one.
+    let is_routed = request.subnets.iter().all(|subnet| routed::is_segment(subnet));
+    let granted = if is_routed { &without_addresses } else { &without_mac };
+    let RequestState::Demand(_) = world.admit(owner, demand(granted)) else { return None };
     let vip = meta.annotations.get(keys::VIP).map(|name| name.trim()).filter(|name| !name.is_empty());
     if let Some(vip) = vip.filter(|_| provider == keys::DEFAULT_PROVIDER) {
         let message = format!("the pod takes its address from Vip {vip} again");
@@ -121,7 +130,7 @@ pub(super) fn replacement(world: &World, pod: &Pod, owner: &Owner, request: &Req
     // Weir gave out no gateway and nothing outside the subnet, but a TenantNetwork may be back with another CIDR.
     let is_plausible = match &error {
         Error::OutOfRange { .. } | Error::InvalidFamily { .. } => {
-            request.subnets.iter().all(|subnet| is_named_like_tenant_subnet(subnet))
+            is_routed || request.subnets.iter().all(|subnet| is_named_like_tenant_subnet(subnet))
         }
         Error::Conflict { holder, .. } => world.ipam.lease(holder).is_some(),
         _ => true,
@@ -136,7 +145,7 @@ pub(super) fn replacement(world: &World, pod: &Pod, owner: &Owner, request: &Req
         let message = format!("the pod gets a new MAC address instead of its former one: {error}");
         return Some(Replacement { reason: MAC_REPLACED, message });
     }
-    is_served(&Request { v4: None, v6: None, ..without_mac }).then(|| Replacement {
+    is_served(&without_addresses).then(|| Replacement {
         reason: ADDRESS_REPLACED,
         message: format!("the pod gets new addresses instead of its former ones: {error}"),
     })

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crds::keys;
+use crds::{keys, routed};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use super::{ByName, World};
@@ -79,6 +79,7 @@ impl World {
     }
 
     pub(super) fn bind_stale(&mut self) {
+        self.binders.stale.append(&mut self.pools.rebound);
         for namespace in std::mem::take(&mut self.binders.stale) {
             self.bind(&namespace);
         }
@@ -93,14 +94,20 @@ impl World {
     }
 
     /// The subnets of a namespace: the default subnet of its custom VPC, then those that list or select it, in
-    /// name order, or else the cluster's default subnet.
+    /// name order. Without any, those in which it has blocks, or else the cluster's default subnet.
     fn bound(&self, namespace: &str, labels: &StringMap) -> Vec<Arc<str>> {
         let selecting =
             self.binders.selectors.iter().filter(|(_, any)| any.iter().any(|it| it.matches(labels)));
         let mut others: BTreeSet<_> =
             selecting.map(|(name, _)| name).chain(self.binders.listed.owners(namespace)).collect();
         let first = self.default_of_vpc(namespace).inspect(|first| _ = others.remove(first));
-        let names: Vec<_> = first.into_iter().chain(others).cloned().collect();
+        let mut names: Vec<_> = first.into_iter().chain(others).cloned().collect();
+        names.retain(|name| !routed::is_segment(name));
+        if names.is_empty() {
+            let pools = self.namespace_pools(namespace);
+            names.extend(pools.iter().filter_map(|pool| routed::segment_of(pool)).map(Arc::from));
+            names.dedup();
+        }
         if names.is_empty() { vec![self.config.default_ls.clone()] } else { names }
     }
 

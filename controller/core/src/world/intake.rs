@@ -102,6 +102,7 @@ impl World {
             Kind::Namespace => {
                 self.namespaces.remove(name);
                 self.bindings.set(name, None);
+                self.requeue_retained(|kept, _| kept.namespace == *name);
                 self.changed.insert(ReadKey::Namespace(name.clone()));
             }
             Kind::Subnet => {

@@ -94,6 +94,9 @@ impl World {
 
     /// Recomputes what is stale among subnets and all that depends on them.
     pub fn judge_subnets(&mut self) {
+        for subnet in std::mem::take(&mut self.pools.stale) {
+            self.project_pools(&subnet);
+        }
         self.project_providers();
         if !self.acceptance.stale.is_empty() {
             // Decisions made before everything was listed may rest on partial data.

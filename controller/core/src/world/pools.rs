@@ -42,6 +42,10 @@ pub(super) struct Pools {
     pub(super) terminating_subnets: BTreeSet<Arc<str>>,
     /// Subnets with a pool whose preallocation is incomplete.
     pub(super) lacking: BTreeSet<Arc<str>>,
+    /// Subnets with a new or edited pool. A list of many pools recomputes each subnet once.
+    pub(super) stale: BTreeSet<Arc<str>>,
+    /// Namespaces whose pools have changed. A block decides its namespace's subnet.
+    pub(super) rebound: BTreeSet<Arc<str>>,
 }
 
 impl Pools {
@@ -57,6 +61,7 @@ impl Pools {
         for namespace in self.namespaces.set(name, binding.flat_map(|view| view.namespaces.iter().cloned())) {
             let pools: Vec<_> = self.namespaces.owners(&namespace).cloned().collect();
             self.by_namespace.set(&namespace, (!pools.is_empty()).then(|| Arc::new(pools)));
+            self.rebound.insert(namespace);
         }
         self.views.set(name, view.map(Arc::new))
     }
@@ -103,7 +108,7 @@ impl World {
         self.pools.sets.set(&name, [names::dot_form(&name)]);
         let moved = old.map(|old| Arc::<str>::from(&*old.spec.subnet)).filter(|old| *old != subnet);
         for subnet in moved.into_iter().chain([subnet]) {
-            self.project_pools(&subnet);
+            self.pools.stale.insert(subnet.clone());
             // The usage of an invalid pool follows from its spec.
             self.usage_stale.insert(subnet);
         }

@@ -419,6 +419,9 @@ impl World {
         if record.policy == Policy::Never {
             // A tenant cannot delete IP objects, so its addresses end with its network.
             let subnet = &allocation.subnet;
+            if crds::routed::is_segment(subnet) {
+                return self.namespaces.contains_key(&record.workload.1);
+            }
             return !self.terminating_subnets.contains(subnet)
                 || self.stores().tenant_of(Kind::Subnet, subnet).is_none();
         }

@@ -159,7 +159,9 @@ impl<'a> Service<'a> {
         if *vpc != self.view.config().cluster_router || !backends.is_empty() {
             return None;
         }
-        self.view.stores().awaits_own_network(&self.object.namespace).filter(|_| !self.has_grant_in(vpc))
+        let namespace = &self.object.namespace;
+        let awaited = self.view.stores().awaits_own_network(namespace);
+        awaited.filter(|_| !super::routed::has_blocks(self.view, namespace) && !self.has_grant_in(vpc))
     }
 
     fn has_grant_in(&self, vpc: &str) -> bool {

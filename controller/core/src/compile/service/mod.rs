@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use crds::net::{self, Family};
 
-use super::{balancer, rows};
+use super::{balancer, cluster_dns, routed, rows};
 use crate::compile::lookup::lb_rules;
 use crate::compile::view::View;
 use crate::model::compiled::{EntryFact, Facts, Keep, Kind, ObjectRef, RowKey, Table};
@@ -194,6 +194,8 @@ impl Service<'_> {
             affinity,
             template,
             retransmits: false,
+            cluster_dns: cluster_dns::is(self.view, &self.object.namespace, &self.object.name)
+                && routed::in_use(self.view),
             shard: None,
         }
     }

@@ -7,6 +7,8 @@ use super::Service;
 impl Service<'_> {
     /// Warns if only custom VPCs serve a Service of the type NodePort. Nodes have no path to its pods.
     pub(super) fn check_node_ports<'b>(&mut self, mut vpcs: impl ExactSizeIterator<Item = &'b Arc<str>>) {
+        self.check_external_clients();
+
         let config = self.view.config();
         let has_node_port =
             self.spec.load_balancer.is_none() && self.spec.ports.iter().any(|port| port.on_node.is_some());
@@ -19,6 +21,22 @@ impl Service<'_> {
                 "its NodePorts do not answer, because nodes cannot reach pods in a custom VPC; export it to an Ingress \
                  controller, or use the type LoadBalancer",
             );
+        }
+    }
+
+    /// Warns if a routed class lets nobody use its NodePorts and LoadBalancer addresses.
+    fn check_external_clients(&mut self) {
+        if self.spec.load_balancer.is_none() && self.spec.ports.iter().all(|port| port.on_node.is_none()) {
+            return;
+        }
+        let Some(class) = self.view.stores().class(&self.object.namespace) else { return };
+
+        if class.spec.routed.as_ref().is_some_and(|routed| routed.external_clients.is_empty()) {
+            self.warn(&format!(
+                "its NodePorts and LoadBalancer addresses do not answer, because TenantNetworkClass {} has no \
+                 routed.externalClients",
+                class.meta.name
+            ));
         }
     }
 }

@@ -7,15 +7,15 @@ use crate::compile::lookup::pods;
 use crate::compile::view::View;
 use crate::model::watched::{Endpoint, NamedPort, Parsed, ServiceSpec};
 
-pub(super) struct Backend<'a> {
-    pub(super) endpoint: &'a Endpoint,
+pub(in crate::compile) struct Backend<'a> {
+    pub(in crate::compile) endpoint: &'a Endpoint,
     pub(super) ports: &'a [NamedPort],
     pub(super) place: Place,
 }
 
 impl Backend<'_> {
     /// Where it serves a port of a VIP, if it does.
-    pub(super) fn target(&self, vip: IpAddr, port: &NamedPort) -> Option<SocketAddr> {
+    pub(in crate::compile) fn target(&self, vip: IpAddr, port: &NamedPort) -> Option<SocketAddr> {
         let same = self.ports.iter().find(|it| it.name == port.name && it.protocol == port.protocol)?;
         (self.endpoint.ip.is_ipv4() == vip.is_ipv4()).then(|| SocketAddr::new(self.endpoint.ip, same.port))
     }
@@ -58,7 +58,11 @@ pub(super) fn of<'a>(view: &'a dyn View, service: &Parsed<ServiceSpec>, vpc: &st
 }
 
 /// The ready backends of a VIP, or the draining ones if none is ready.
-pub(super) fn serving(backends: &[Backend<'_>], vip: IpAddr, port: &NamedPort) -> BTreeSet<SocketAddr> {
+pub(in crate::compile) fn serving(
+    backends: &[Backend<'_>],
+    vip: IpAddr,
+    port: &NamedPort,
+) -> BTreeSet<SocketAddr> {
     let targets = |is_usable: fn(&Endpoint) -> bool| -> BTreeSet<SocketAddr> {
         let usable = backends.iter().filter(|backend| is_usable(backend.endpoint));
         usable.filter_map(|backend| backend.target(vip, port)).collect()

@@ -95,7 +95,7 @@ impl LinkBalancer {
     }
 }
 
-pub(super) fn entry(
+pub(in crate::compile) fn entry(
     row: RowKey,
     vip: SocketAddr,
     backends: impl IntoIterator<Item = SocketAddr>,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crds::spec::ExportClients;
 
-use super::{Link, filters, settings};
+use super::{filters, settings};
 use crate::compile::acl::Addresses;
 use crate::compile::lookup::pods;
 use crate::compile::report::{Outcome, invalid};
@@ -18,6 +18,12 @@ fn sets(namespace: &str) -> String {
     format!("{LINK_SET}clients_{}", digest(&namespace))
 }
 
+/// Asks for the address sets of a namespace's pods, and returns their common name.
+pub(in crate::compile) fn need_sets(namespace: &str, facts: &mut Facts) -> String {
+    rows::need(facts, SharedUnit::LinkClients(namespace.into()));
+    sets(namespace)
+}
+
 pub(super) fn check(clients: &ExportClients) -> Outcome {
     if let Some(name) = clients.namespaces.iter().find(|name| !settings::is_label(name.trim())) {
         return invalid(format!("serviceLink.exportTo.namespaces: {name:?} is not the name of a namespace"));
@@ -28,18 +34,18 @@ pub(super) fn check(clients: &ExportClients) -> Outcome {
     }
 }
 
-/// The addresses of a link's clients.
-pub(super) fn addresses(link: &Link<'_>, facts: &mut Facts) -> Addresses {
-    let clients = &link.settings.export_to;
+/// The addresses of the clients of a link or a routed class.
+pub(in crate::compile) fn addresses(
+    view: &dyn View,
+    clients: &ExportClients,
+    facts: &mut Facts,
+) -> Addresses {
     let mut addresses = Addresses::default();
-    for namespace in clients.namespaces.iter().map(|name| name.trim()) {
-        rows::need(facts, SharedUnit::LinkClients(namespace.into()));
-        addresses.sets.insert(sets(namespace));
-    }
+    addresses.sets.extend(clients.namespaces.iter().map(|name| need_sets(name.trim(), facts)));
     addresses.cidrs.extend(clients.cidrs.iter().filter_map(|text| rows::parse_net(text)));
     if clients.host_network {
         // The daemons give a node's own connections its join address, and keep forwarded ones from getting it.
-        addresses.cidrs.extend(steering::cidrs(link.view, &link.view.config().node_switch));
+        addresses.cidrs.extend(steering::cidrs(view, &view.config().node_switch));
     }
     addresses
 }

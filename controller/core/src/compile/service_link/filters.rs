@@ -36,7 +36,7 @@ pub(super) fn policy(router: &RowKey, (priority, action): (i64, &str), matching:
 }
 
 /// Adds a pair of address sets that entries fill. Their common name starts with [`LINK_SET`].
-pub(super) fn address_sets(name: &str, facts: &mut Facts) {
+pub(in crate::compile) fn address_sets(name: &str, facts: &mut Facts) {
     for family in acl::FAMILIES {
         rows::root(Table::AddressSet, &rows::address_set(name, family).key).ids(&[OWNER]).add(facts);
     }
@@ -106,7 +106,7 @@ fn inbound(link: &Link<'_>, backends: &BTreeSet<IpAddr>, facts: &mut Facts) {
     address_sets(&sets, facts);
     facts.entries.extend(backends.iter().map(|ip| rows::address(&sets, *ip)));
     let rule = acl::Rule {
-        sources: vec![clients::addresses(link, facts)],
+        sources: vec![clients::addresses(link.view, &link.settings.export_to, facts)],
         destinations: vec![acl::Addresses { sets: [sets].into(), ..acl::Addresses::default() }],
         ..acl::Rule::default()
     };

@@ -8,13 +8,13 @@
 //! replaces the source with its own address, so neither side sees the other's addresses and their CIDRs may overlap.
 
 mod address;
-mod backends;
-mod balancers;
+pub(super) mod backends;
+pub(super) mod balancers;
 pub(super) mod clients;
 pub(crate) mod dns;
 mod exports;
 pub(crate) mod far_end;
-mod filters;
+pub(super) mod filters;
 mod listing;
 pub(super) mod outside;
 mod placement;
@@ -38,7 +38,7 @@ use ipnet::IpNet;
 
 use super::generated::Generated;
 use super::report::{self, Outcome, Problem, conflict, invalid};
-use super::{rows, steering};
+use super::{routed, rows, steering};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Gate, ObjectRef, RowKey, Table};
 use crate::model::projected::{Allocation, SharedUnit, SubnetView};
@@ -169,6 +169,9 @@ pub(super) fn report(object: &ObjectRef, uid: &Arc<str>, problems: Option<Vec<Pr
 
 fn build(view: &dyn View, vpc: &Vpc, fields: &VpcFields, facts: &mut Facts) -> Option<State> {
     let mut generated = Generated::new(view, vpc);
+    if vpc.meta.name == view.config().cluster_router && routed::in_use(view) {
+        routed::dns::objects(view.config()).into_iter().for_each(|object| generated.retain(object));
+    }
     if fields.service_link.is_none() && fields.exported_services.is_empty() {
         generated.prune(facts);
         return None;

@@ -16,7 +16,7 @@ use super::{Link, filters, topology};
 use crate::compile::lookup::cluster;
 use crate::compile::report::{Outcome, conflict, invalid};
 use crate::compile::view::View;
-use crate::compile::{acl, rows, steering};
+use crate::compile::{acl, routed, rows, steering};
 use crate::model::compiled::{EntryFact, Facts, Kind, RowKey, Table};
 use crate::model::projected::SharedUnit;
 use crate::model::watched::TenantNetworkClass;
@@ -24,8 +24,8 @@ use crate::model::{links, validate};
 
 /// The common names of two pairs of address sets. OVN ignores an ACL whose set is missing, so the one that allows uses
 /// a set of the same unit as the one that drops.
-const UNICAST_SETS: &str = "weir_link_unicast";
-const INTERNAL_SETS: &str = "weir_link_internal";
+pub(in crate::compile) const UNICAST_SETS: &str = "weir_link_unicast";
+pub(in crate::compile) const INTERNAL_SETS: &str = "weir_link_internal";
 
 const UNICAST: [&str; 5] = ["0.0.0.0/1", "128.0.0.0/2", "192.0.0.0/3", "2000::/3", "fc00::/7"];
 const LOCAL: [&str; 4] = ["0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "fd77:6569:7200::/47"];
@@ -120,6 +120,7 @@ pub(in crate::compile) fn compile(view: &dyn View, facts: &mut Facts) {
     let tenants = classes.flat_map(|class| &class.spec.allowed_cidrs).map(String::as_str);
     let mut internal = cluster::ranges(view);
     internal.extend(tenants.chain(LOCAL).chain(METADATA).filter_map(rows::parse_net));
+    internal.extend(routed::class::all_ranges(view));
     fill(INTERNAL_SETS, internal, facts);
     fill(UNICAST_SETS, UNICAST.into_iter().filter_map(rows::parse_net).collect(), facts);
 

@@ -96,12 +96,12 @@ fn whole_namespace(entry: &str) -> Option<&str> {
 }
 
 /// Parses `NAMESPACE/NAME`.
-pub(super) fn reference(entry: &str) -> Option<(&str, &str)> {
+pub(in crate::compile) fn reference(entry: &str) -> Option<(&str, &str)> {
     entry.trim().split_once('/').filter(|(namespace, name)| is_label(namespace) && is_label(name))
 }
 
 /// Whether the text is a DNS label in lower case.
-pub(super) fn is_label(text: &str) -> bool {
+pub(in crate::compile) fn is_label(text: &str) -> bool {
     (1..=63).contains(&text.len())
         && text.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-')
 }

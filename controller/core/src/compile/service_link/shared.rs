@@ -17,7 +17,7 @@ use crate::model::projected::SharedUnit;
 use crate::model::watched::{Parsed, ServiceSpec};
 
 /// The Service of an entry, if it can be shared.
-pub(super) fn find<'a>(view: &'a dyn View, entry: &str) -> Outcome<&'a Parsed<ServiceSpec>> {
+pub(in crate::compile) fn find<'a>(view: &'a dyn View, entry: &str) -> Outcome<&'a Parsed<ServiceSpec>> {
     let service = settings::service(view, "serviceLink.sharedServices", entry)?;
     let spec = &service.spec;
     if spec.cluster_ips.is_empty() {
@@ -33,6 +33,10 @@ pub(super) fn find<'a>(view: &'a dyn View, entry: &str) -> Outcome<&'a Parsed<Se
             "NotAllowed",
             format!("Service {entry} cannot be shared: it is not in the default VPC"),
         );
+    }
+    let class = view.stores().class(&service.meta.namespace);
+    if class.is_some_and(|class| class.spec.routed.is_some()) {
+        return problem("NotAllowed", format!("Service {entry} cannot be shared: it belongs to a tenant"));
     }
     Ok(service)
 }
@@ -61,7 +65,10 @@ pub(super) fn attach(link: &Link<'_>, vips: &mut BTreeSet<IpAddr>, facts: &mut F
 }
 
 /// The endpoints to which links may lead.
-pub(super) fn backends<'a>(view: &'a dyn View, service: &Parsed<ServiceSpec>) -> Vec<Backend<'a>> {
+pub(in crate::compile) fn backends<'a>(
+    view: &'a dyn View,
+    service: &Parsed<ServiceSpec>,
+) -> Vec<Backend<'a>> {
     let links = steering::cidrs(view, SUBNET);
     let restricted = view.stores().is_restricted(&service.meta.namespace);
     let mut backends = backends::of(view, service, &view.config().cluster_router);

@@ -60,7 +60,11 @@ fn has_rules(spec: &SubnetSpec) -> bool {
 
 /// Puts a restricted pod's port under its subnet's rules. An invalid subnet's group keeps its members.
 pub(in crate::compile) fn join_restricted(name: &str, subnet: &SubnetView, port: &str, facts: &mut Facts) {
-    if has_rules(&subnet.spec) && subnet.invalid.is_none() && subnet.is_ovn() {
+    if has_rules(&subnet.spec)
+        && subnet.invalid.is_none()
+        && subnet.is_ovn()
+        && !crds::routed::is_segment(name)
+    {
         facts.members.push(rows::member(&restricted_group(name).key, port));
     }
 }

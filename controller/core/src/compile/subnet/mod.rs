@@ -16,10 +16,11 @@ pub(crate) mod u2o;
 
 use std::sync::Arc;
 
+use crds::routed::is_segment;
 use crds::{keys, names};
 use serde_json::json;
 
-use super::{balancer, dhcp, meters, report, rows};
+use super::{balancer, dhcp, meters, report, routed, rows};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef, Table};
 use crate::model::cost;
@@ -56,6 +57,9 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     if subnet.is_ovn() && !subnet.never_accepted {
         meters::of_vpc(view, &subnet.spec.vpc, Table::LogicalSwitch, name, &mut facts);
     }
+    if is_segment(name) {
+        routed::class::collect_segment(view, name, &mut facts);
+    }
     let mut outcome = Outcome::default();
     if subnet.supported && subnet.invalid.is_none() && subnet.is_ovn() {
         outcome.querier = querier::rows(view, name, &subnet, &mut facts);
@@ -73,9 +77,13 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         balancer::attach_permanent(view, name, &subnet.spec, &mut facts);
         topology::vips(view, name, &subnet, &usage, &mut facts);
         dhcp::rows(view, name, &subnet, &mut facts);
-        outcome.acls = acls::rows(view, name, &subnet.spec, &mut facts);
-        stateless::rows(view, name, &subnet.spec, &mut facts);
-        super::audit::record_defaults(view, name, &subnet.spec, &mut facts);
+        if is_segment(name) {
+            outcome.acls.extend(routed::isolation::rows(view, name, &subnet.spec, &mut facts));
+        } else {
+            outcome.acls = acls::rows(view, name, &subnet.spec, &mut facts);
+            stateless::rows(view, name, &subnet.spec, &mut facts);
+            super::audit::record_defaults(view, name, &subnet.spec, &mut facts);
+        }
         if gateway::centralized(view, &subnet) {
             outcome.gateway = gateway::rows(view, name, &subnet, &mut facts);
         }

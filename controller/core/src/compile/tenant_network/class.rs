@@ -10,7 +10,7 @@ use super::{Network, peers};
 use crate::compile::lookup::cluster;
 use crate::compile::report::{self, Outcome, invalid, problem};
 use crate::compile::view::View;
-use crate::compile::{acl, rows, service_link, steering};
+use crate::compile::{acl, routed, rows, service_link, steering};
 use crate::model::compiled::{Facts, Kind, RowKey, Table};
 use crate::model::isolation::RESTRICTED;
 use crate::model::projected::EXTERNAL_TAKES;
@@ -35,7 +35,9 @@ pub(in crate::compile) fn compile(view: &dyn View, class: &TenantNetworkClass, f
         }
         class.spec.service_link.iter().try_for_each(|link| service_link::settings::check(view, link))
     };
-    report::status(facts, class, &check(), json!({}));
+    let outcomes = [check(), routed::class::compile(view, class, facts)];
+    let worst = outcomes.into_iter().filter_map(Result::err).min_by_key(|problem| !problem.is_invalid());
+    report::status(facts, class, &worst.map_or(Ok(()), Err), json!({}));
     if class.spec.exclusive_cidrs {
         reject_in_default_vpc(view, class, facts);
     }
@@ -123,6 +125,7 @@ pub(super) fn check_cidrs(view: &dyn View, class: &TenantNetworkClass, nets: Dua
             class.spec.service_link.iter().flat_map(|_| service_link::subnet::cidrs(view)).collect(),
         ),
         ("a subnet of the default VPC", cluster::default_subnets(view)),
+        ("the range of a routed class", routed::class::all_ranges(view)),
         ("the address of a node", node_addresses(view)),
         ("an address of the API server", cluster::api_addresses(view)),
     ];

@@ -77,6 +77,15 @@ pub(super) fn check_primary(view: &dyn View, network: &TenantNetwork) -> Outcome
     if view.config().secondary {
         return invalid("Weir is a secondary CNI in this cluster; set role to Secondary");
     }
+    if let Some(class) = view.stores().class(namespace).filter(|class| class.spec.routed.is_some()) {
+        let name = &class.meta.name;
+        return problem(
+            class::NOT_ALLOWED,
+            format!(
+                "TenantNetworkClass {name} is routed, and gives the namespace its primary network by itself"
+            ),
+        );
+    }
     let others = view.stores().oldest::<TenantNetwork>(Some(namespace));
     let mut others = others.iter().filter(|other| other.spec.is_primary() && other.meta.uid != meta.uid);
     if let Some(other) = others.find(|other| other.meta.age() < meta.age() || in_use(view, other).is_some()) {

@@ -72,8 +72,14 @@ impl<'a> Network<'a> {
         let meta = &self.object.meta;
         quota::competes(view, Kind::TENANT_NETWORK, meta)?;
         let class = class::of(view, &meta.namespace)?;
-        class::check_cidrs(view, class, self.nets)?;
-        members::check_primary(view, self.object)?;
+        let role = members::check_primary(view, self.object);
+        let cidrs = class::check_cidrs(view, class, self.nets);
+        // In a routed class, no CIDR would help a primary network.
+        if class.spec.routed.is_some() {
+            role.and(cidrs)?
+        } else {
+            cidrs.and(role)?
+        }
         peers::check_distinct(view, &meta.namespace, self)?;
         quota::network(view, class, meta)
     }

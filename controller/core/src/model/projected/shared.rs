@@ -33,6 +33,12 @@ pub(crate) enum SharedUnit {
     LinkClients(Arc<str>),
     /// The load balancers by which service links reach a Service, by namespace and name.
     SharedService(Arc<str>, Arc<str>),
+    /// The clients of a routed class's segment, and its way out.
+    RoutedAccess(Arc<str>),
+    /// The ACLs by which a segment reaches a Service, by the segment and `NAMESPACE/NAME`.
+    RoutedService(Arc<str>, Arc<str>),
+    /// The DNS server of all routed classes.
+    RoutedDns,
     /// The ACLs that keep forbidden connections blocked, by subnet and ACL direction.
     Revocation(Arc<str>, &'static str),
     /// The policies by which virtual IPs leave through the node of the pod that holds them.
@@ -50,6 +56,9 @@ pub struct Balancer {
     pub(crate) template: Option<&'static str>,
     /// Maps the backends of Services with affinity to themselves, for retransmitted first packets.
     pub(crate) retransmits: bool,
+    /// Holds the cluster's DNS, whose addresses lead to another server in the segments of routed classes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) cluster_dns: bool,
     /// One of the rows that divide the VIPs of a standard load balancer among them.
     pub(crate) shard: Option<u8>,
 }

@@ -1,4 +1,5 @@
-//! Lets a policy's selector of the cluster's DNS pods stand for a link's DNS address, which is what ACLs see.
+//! Lets a policy's selector of the cluster's DNS pods stand for what ACLs see instead: a link's DNS address, or the
+//! server of routed classes.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -6,9 +7,9 @@ use std::sync::Arc;
 
 use super::PORT;
 use crate::compile::acl::{Addresses, Rule};
-use crate::compile::cluster_dns;
 use crate::compile::service_link::settings;
 use crate::compile::view::View;
+use crate::compile::{cluster_dns, routed};
 use crate::model::links::CLUSTER_DNS_LABEL;
 use crate::model::selector::{PodSelector, Scope};
 use crate::model::watched::{Namespace, PolicyRule, Ports, Protocol};
@@ -48,9 +49,7 @@ pub(crate) fn addresses(view: &dyn View, vpc: &str) -> Vec<IpAddr> {
     let Some(link) = settings::of(view, vpc).and_then(|(_, fields)| fields.service_link) else {
         return Vec::new();
     };
-    let is_cluster_dns = |(namespace, name): (&str, &str)| {
-        namespace == SYSTEM_NAMESPACE && cluster_dns::service(view).is_some_and(|dns| *dns.meta.name == *name)
-    };
+    let is_cluster_dns = |(namespace, name)| cluster_dns::is(view, namespace, name);
     let is_shared = link.shared_services.iter().filter_map(|it| settings::reference(it)).any(is_cluster_dns);
     let dns = link.dns.or(is_shared.then(Default::default));
     dns.and_then(|dns| super::addresses(view, &dns).ok()).unwrap_or_default()
@@ -74,9 +73,15 @@ pub(in crate::compile) fn rule(
         vpcs.extend(subnets.map(|subnet| Arc::from(&*subnet.spec.vpc)));
     }
     let cidrs = vpcs.iter().flat_map(|vpc| addresses(view, vpc)).map(Into::into).collect();
+
+    let is_routed = match &subject.scope {
+        Scope::Namespace(namespace) => routed::has_blocks(view, namespace),
+        Scope::Namespaces(_) => routed::in_use(view),
+    };
+    let sets = is_routed.then(|| routed::dns::SETS.to_owned()).into_iter().collect();
     Some(Rule {
         sources: Vec::new(),
-        destinations: vec![Addresses { cidrs, ..Addresses::default() }],
+        destinations: vec![Addresses { cidrs, sets }],
         ports: protocols.into_iter().map(|protocol| (protocol, vec![PORT..=PORT])).collect(),
     })
 }

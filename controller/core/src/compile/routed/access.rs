@@ -1,0 +1,107 @@
+//! What a class grants the tenants of a segment: clients, shared Services and a way out.
+
+use crds::spec::Routed;
+use crds::{names, net};
+
+use super::isolation::{self, BLOCKED, GRANT, OUTSIDE};
+use super::segment::Segment;
+use super::settings;
+use crate::compile::acl::{Addresses, Direction, Rule};
+use crate::compile::service_link::{clients, filters, outside};
+use crate::compile::view::View;
+use crate::compile::{own_node, rows, steering};
+use crate::model::compiled::{Facts, RowKey, Table};
+use crate::model::projected::{AllocationStatus, SharedUnit};
+
+/// The common name of the address sets of the nodes' own addresses.
+const NODE_SETS: &str = "weir_link_nodes";
+
+/// The unit of [`SharedUnit::RoutedAccess`].
+pub(in crate::compile) fn compile(view: &dyn View, name: &str, facts: &mut Facts) {
+    let Some(segment) = Segment::named(view, name).filter(|segment| segment.is_served) else { return };
+    let routed = segment.record().settings;
+
+    let mut admitted = clients::addresses(view, &routed.clients, facts);
+    if routed.clients.host_network {
+        admitted.sets.insert(node_sets(view, facts));
+    } else {
+        admit_own_nodes(view, &segment, facts);
+    }
+    let rule = Rule { sources: vec![admitted], ..Rule::default() };
+    isolation::pass_rule(&segment, Direction::Ingress, GRANT, &rule, facts);
+
+    if !routed.external_clients.is_empty() {
+        admit_external_clients(view, &segment, &routed, facts);
+    }
+    if routed.nat_outgoing {
+        open_way_out(&segment, &routed, facts);
+    }
+    for entry in &routed.shared_services {
+        rows::need(facts, SharedUnit::RoutedService(segment.name().clone(), entry.trim().into()));
+    }
+}
+
+fn node_sets(view: &dyn View, facts: &mut Facts) -> String {
+    filters::address_sets(NODE_SETS, facts);
+    for node in view.node_names().iter().filter_map(|name| view.node(name)) {
+        let addresses = net::DualIps { v4: node.ipv4, v6: node.ipv6 };
+        facts.entries.extend(addresses.iter().map(|ip| rows::address(NODE_SETS, ip)));
+    }
+    NODE_SETS.into()
+}
+
+/// The kubelet's probes come from a pod's own node.
+fn admit_own_nodes(view: &dyn View, segment: &Segment<'_>, facts: &mut Facts) {
+    for name in view.node_names().iter() {
+        let Some(node) = view.node(name) else { continue };
+        let AllocationStatus::Held(join) = view.lease(&names::node_port(name)) else { continue };
+
+        let group = RowKey::new(Table::PortGroup, names::node_group(name));
+        for ip in own_node::addresses(&node, &join).iter() {
+            let matching =
+                Direction::Ingress.of_group(&group, &format!("{}.src == {ip}", rows::ip_field(&ip)));
+            isolation::pass(segment, Direction::Ingress, GRANT, &matching, facts);
+        }
+    }
+}
+
+/// With `externalTrafficPolicy: Local`, these keep their addresses. The daemons forward them only to Services. Sources
+/// that reach the router without a node would avoid that, so they are left out.
+fn admit_external_clients(view: &dyn View, segment: &Segment<'_>, routed: &Routed, facts: &mut Facts) {
+    let router = &view.config().cluster_router;
+    let is_routed = |name: &str| {
+        view.subnet(name).is_some_and(|it| it.is_ovn() && (it.has_logical_gateway() || it.is_u2o()))
+    };
+    let mut inside = steering::peered(view, router);
+    inside.extend(
+        view.vpc_subnets(router)
+            .iter()
+            .filter(|name| is_routed(name))
+            .flat_map(|name| steering::cidrs(view, name)),
+    );
+
+    let cidrs =
+        settings::cidrs(&routed.external_clients).into_iter().flat_map(|net| net::subtract(net, &inside));
+    let sources = Addresses { cidrs: cidrs.collect(), ..Addresses::default() };
+    isolation::pass_rule(
+        segment,
+        Direction::Ingress,
+        OUTSIDE,
+        &Rule { sources: vec![sources], ..Rule::default() },
+        facts,
+    );
+}
+
+fn open_way_out(segment: &Segment<'_>, routed: &Routed, facts: &mut Facts) {
+    rows::need(facts, SharedUnit::LinkOutside);
+    let to = |sets: &str, cidrs: &[String]| {
+        let addresses =
+            Addresses { sets: [sets.to_owned()].into(), cidrs: settings::cidrs(cidrs).into_iter().collect() };
+        Rule { destinations: vec![addresses], ..Rule::default() }
+    };
+
+    for (_, matching) in to(outside::INTERNAL_SETS, &routed.blocked_cidrs).matches() {
+        isolation::deny(segment, Direction::Egress, BLOCKED, &matching, facts);
+    }
+    isolation::pass_rule(segment, Direction::Egress, OUTSIDE, &to(outside::UNICAST_SETS, &[]), facts);
+}

@@ -1,0 +1,101 @@
+//! The blocks of a namespace.
+//!
+//! A block's IPPool is named after its place, so the API server lets only one namespace create it. Its finalizer keeps
+//! it until its last address is released.
+
+use std::sync::Arc;
+
+use crds::routed::{self, SegmentName};
+use crds::{IpPoolSpec, keys};
+use ipnet::IpNet;
+use serde_json::json;
+
+use super::segment::Segment;
+use super::settings::{self, Settings};
+use crate::compile::view::View;
+use crate::compile::{report, rows};
+use crate::model::compiled::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
+use crate::model::links::Link;
+use crate::model::projected::{Allocation, IpPoolView};
+use crate::model::strings::digest;
+use crate::model::watched::{IpPool, Meta};
+
+/// They include those that are being deleted.
+pub(super) fn of<'a>(view: &'a dyn View, namespace: &Arc<str>) -> Vec<&'a Arc<IpPool>> {
+    view.stores().linked::<IpPool>(Link::BlockOf(namespace.clone())).collect()
+}
+
+pub(super) fn cidrs(blocks: &[&Arc<IpPool>]) -> Vec<IpNet> {
+    blocks.iter().flat_map(|pool| settings::cidrs(&pool.spec.ips)).collect()
+}
+
+/// Whether a port has an address of a segment outside its namespace's blocks, and so would be in another's network.
+pub(in crate::compile) fn is_foreign(view: &dyn View, namespace: &Arc<str>, allocation: &Allocation) -> bool {
+    if !routed::is_segment(&allocation.subnet) || report::readable(view, &[Kind::IpPool]).is_err() {
+        return false;
+    }
+
+    let own = cidrs(&of(view, namespace));
+    !allocation.ips().all(|ip| own.iter().any(|net| net.contains(&ip)))
+}
+
+/// Asks for a free block. If another namespace gets it first, the unit is compiled again.
+pub(super) fn claim(view: &dyn View, settings: &Settings<'_>, namespace: &Meta, facts: &mut Facts) {
+    let segments: Vec<_> = Segment::all(view).filter(|it| it.is_served && settings.covers(it)).collect();
+
+    // A namespace from a backup names its former blocks.
+    let former = namespace.annotations.get(keys::IP_POOL).into_iter().flat_map(|names| names.split(','));
+    let former = former.filter_map(|pool| {
+        let (name, number) = pool.rsplit_once('.')?;
+        let segment = segments.iter().find(|segment| **segment.name() == *name)?;
+        let number = number.parse().ok().filter(|number| (1..=segment.capacity()).contains(number))?;
+        Some((segment, number))
+    });
+    // Namespaces that arrive together start at different blocks.
+    let start = usize::from_str_radix(&digest(&namespace.name)[..4], 16).unwrap_or_default();
+    let others = segments.iter().flat_map(|segment| {
+        let capacity = segment.capacity();
+        (0..capacity).map(move |step| (segment, 1 + (start + step) % capacity))
+    });
+
+    for (segment, number) in former.chain(others) {
+        let name = format!("{}.{number}", segment.name());
+        if view.ippool(&name).is_none() {
+            return create(&name, segment, number, &namespace.name, facts);
+        }
+    }
+}
+
+fn create(name: &str, segment: &Segment<'_>, number: usize, namespace: &str, facts: &mut Facts) {
+    let spec = IpPoolSpec {
+        subnet: segment.name().to_string(),
+        namespaces: vec![namespace.to_owned()],
+        ips: segment.block(number).iter().map(IpNet::to_string).collect(),
+        ..IpPoolSpec::default()
+    };
+    let body = json!({
+        "apiVersion": crds::API_VERSION, "kind": "IPPool", "spec": spec,
+        "metadata": { "name": name, "labels": { keys::ROUTED_CLASS_LABEL: segment.class }, "finalizers": [keys::FINALIZER] },
+    });
+
+    let object = ObjectRef::cluster(Kind::IpPool, name);
+    facts.kube.push(KubeFact { object, uid: None, gate: Gate::Now, fields: Fields::Created(body) });
+}
+
+/// Deletes a block whose namespace is gone, is no longer restricted, or has another class. One that no class selects
+/// keeps its blocks, since that may be a mistake.
+pub(in crate::compile) fn collect(view: &dyn View, object: &ObjectRef, pool: &IpPoolView, facts: &mut Facts) {
+    let Some(segment) = routed::segment_of(&object.name).and_then(SegmentName::parse) else { return };
+
+    let stores = view.stores();
+    let is_tenant = |namespace: &Arc<str>| {
+        stores.is_restricted(namespace)
+            && stores
+                .class(namespace)
+                .is_none_or(|class| *class.meta.name == *segment.class && class.spec.routed.is_some())
+    };
+    let has_segment = view.subnet(&pool.subnet).is_some_and(|subnet| !subnet.deleting);
+    if !has_segment || !pool.namespaces.iter().any(is_tenant) {
+        rows::kube(facts, object, &pool.uid, Gate::Now, Fields::Absent);
+    }
+}

@@ -1,0 +1,35 @@
+//! Routed classes: isolated networks with unique addresses, in the default VPC.
+//!
+//! ```text
+//! class ─▶ segment (a Subnet) ─▶ block (an IPPool) ─▶ namespace
+//! ```
+//!
+//! Every node computes the flows of every switch behind the default router, so up to 255 tenants share one. Its ACLs compare
+//! the blocks of a packet's two addresses. They are the same for any number of tenants, and a new tenant changes no row.
+
+pub(super) mod access;
+pub(super) mod blocks;
+pub(super) mod class;
+pub(crate) mod dns;
+pub(super) mod isolation;
+mod ranges;
+mod segment;
+mod settings;
+pub(super) mod shared;
+pub(super) mod tenant;
+
+use std::sync::Arc;
+
+use crate::compile::view::View;
+use crate::model::compiled::Kind;
+use crate::model::links::Link;
+
+/// Whether the cluster has any segment.
+pub(super) fn in_use(view: &dyn View) -> bool {
+    view.stores().linked_objects(Kind::Subnet, Link::Segment).next().is_some()
+}
+
+/// Whether a namespace has any block.
+pub(super) fn has_blocks(view: &dyn View, namespace: &Arc<str>) -> bool {
+    !blocks::of(view, namespace).is_empty()
+}

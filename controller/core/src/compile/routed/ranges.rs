@@ -1,0 +1,48 @@
+//! Finds room for a new segment in the ranges of a class.
+
+use crds::net::{self, Family};
+use ipnet::IpNet;
+
+use super::segment::{NUMBER_BITS, host_bits};
+use super::settings::{self, Settings};
+use crate::compile::lookup::{cluster, services};
+use crate::compile::view::View;
+use crate::compile::{service_link, steering};
+use crate::model::compiled::Kind;
+use crate::model::host_addresses;
+use crate::model::links::Link;
+use crate::model::watched::{Node, TenantNetworkClass};
+
+/// The CIDRs of the next segment, one for each family; `None` if a family has no room for two blocks.
+pub(super) fn next_segment(view: &dyn View, settings: &Settings<'_>) -> Option<Vec<IpNet>> {
+    let taken = taken(view, settings.class);
+    let free: Vec<_> = settings.ranges.iter().flat_map(|range| net::subtract(*range, &taken)).collect();
+
+    let first_fit = |family: Family, bits: u8| {
+        let piece = free.iter().find(|net| Family::of(&net.addr()) == family && host_bits(**net) >= bits)?;
+        IpNet::new(piece.network(), piece.max_prefix_len() - bits).ok()
+    };
+    let sizes = settings.block_bits + 1..=settings.block_bits + NUMBER_BITS;
+    sizes.rev().find_map(|bits| settings.families().map(|family| first_fit(family, bits)).collect())
+}
+
+/// The Subnets of all VPCs, what the cluster itself uses, and the ranges of older routed classes.
+fn taken(view: &dyn View, class: &TenantNetworkClass) -> Vec<IpNet> {
+    let stores = view.stores();
+
+    let mut taken: Vec<_> = stores.names(Kind::Subnet).flat_map(|name| steering::cidrs(view, name)).collect();
+    taken.extend(services::cidrs(view));
+    taken.extend(service_link::subnet::cidrs(view));
+    taken.extend(steering::peered(view, &view.config().cluster_router));
+    taken.extend(cluster::api_addresses(view));
+    for node in stores.linked::<Node>(Link::HostAddresses) {
+        taken.extend(host_addresses::protected(node).map(|it| IpNet::from(it.ip)));
+    }
+
+    let older = stores
+        .oldest::<TenantNetworkClass>(None)
+        .into_iter()
+        .take_while(|it| it.meta.name != class.meta.name);
+    taken.extend(older.flat_map(|it| &it.spec.routed).flat_map(|routed| settings::cidrs(&routed.cidrs)));
+    taken
+}

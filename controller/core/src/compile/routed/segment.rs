@@ -1,0 +1,80 @@
+//! A Subnet of a routed class.
+
+use std::sync::Arc;
+
+use crds::keys;
+use crds::net::{self, DualNets};
+use crds::routed::{Record, SegmentName};
+use ipnet::IpNet;
+
+use crate::compile::view::View;
+use crate::model::compiled::{Kind, ObjectRef, RowKey, Table};
+use crate::model::links::Link;
+use crate::model::watched::Meta;
+
+/// A segment has at most 256 blocks. More would bring its switch near OVN's limit of 32,767 ports.
+pub(super) const NUMBER_BITS: u8 = 8;
+
+pub(super) struct Segment<'a> {
+    pub(super) meta: &'a Meta,
+    pub(super) class: &'a str,
+    pub(super) block_bits: u8,
+    pub(super) nets: DualNets,
+    /// Its spec is in effect, so it has a switch.
+    pub(super) is_served: bool,
+}
+
+impl<'a> Segment<'a> {
+    pub(super) fn named(view: &'a dyn View, name: &str) -> Option<Self> {
+        let meta = view.stores().object(&ObjectRef::cluster(Kind::Subnet, name))?.meta();
+        let SegmentName { class, block_bits, .. } = SegmentName::parse(&meta.name)?;
+        let subnet = view.subnet(name)?;
+
+        let nets = net::parse_dual_cidrs(&subnet.spec.cidr_block).unwrap_or_default();
+        let is_served = subnet.supported && subnet.invalid.is_none() && subnet.is_ovn();
+        Some(Self { meta, class, block_bits, nets, is_served })
+    }
+
+    /// Those of all classes, the oldest first.
+    pub(super) fn all(view: &'a dyn View) -> impl Iterator<Item = Self> {
+        let subnets = view.stores().linked_objects(Kind::Subnet, Link::Segment);
+        subnets.filter_map(move |subnet| Self::named(view, &subnet.meta().name))
+    }
+
+    pub(super) fn name(&self) -> &'a Arc<str> {
+        &self.meta.name
+    }
+
+    pub(super) fn reference(&self) -> ObjectRef {
+        ObjectRef::cluster(Kind::Subnet, self.name().clone())
+    }
+
+    pub(super) fn switch(&self) -> RowKey {
+        RowKey::new(Table::LogicalSwitch, self.name().clone())
+    }
+
+    pub(super) fn record(&self) -> Record {
+        Record::parse(self.meta.annotations.get(keys::ROUTED_SETTINGS).map(|text| &**text))
+    }
+
+    /// The number of blocks for tenants. They count from 1, since block 0 has the gateway.
+    pub(super) fn capacity(&self) -> usize {
+        let host_bits = self.nets.iter().map(host_bits).min().unwrap_or_default();
+        (1 << host_bits.saturating_sub(self.block_bits).min(NUMBER_BITS)) - 1
+    }
+
+    /// The number of blocks that tenants have.
+    pub(super) fn used(&self, view: &dyn View) -> usize {
+        view.stores().linked_objects(Kind::IpPool, Link::BlockIn(self.name().clone())).count()
+    }
+
+    /// The CIDRs of a block.
+    pub(super) fn block(&self, number: usize) -> Vec<IpNet> {
+        let block = |net: IpNet| net.subnets(net.max_prefix_len() - self.block_bits).ok()?.nth(number);
+        self.nets.iter().filter_map(block).collect()
+    }
+}
+
+pub(super) fn host_bits(net: IpNet) -> u8 {
+    net.max_prefix_len() - net.prefix_len()
+}

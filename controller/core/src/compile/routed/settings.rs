@@ -1,0 +1,132 @@
+//! Checks the `routed` block of a class.
+
+use crds::net::Family;
+use crds::spec::Routed;
+use ipnet::IpNet;
+
+use super::segment::Segment;
+use crate::compile::report::{Outcome, invalid, pending};
+use crate::compile::service_link::settings::{is_label, reference};
+use crate::compile::view::View;
+use crate::compile::{acl, rows, steering};
+use crate::model::watched::TenantNetworkClass;
+
+/// A segment's name contains it, and must fit into a label.
+const LONGEST_NAME: usize = 36;
+const DEFAULT_BLOCK_SIZE: i32 = 256;
+
+/// A routed class whose spec is valid.
+pub(super) struct Settings<'a> {
+    pub(super) class: &'a TenantNetworkClass,
+    pub(super) routed: &'a Routed,
+    /// Those of `cidrs` whose family the cluster has.
+    pub(super) ranges: Vec<IpNet>,
+    pub(super) block_bits: u8,
+}
+
+impl<'a> Settings<'a> {
+    /// `None` for a class that is not routed.
+    pub(super) fn of(view: &dyn View, class: &'a TenantNetworkClass) -> Option<Outcome<Self>> {
+        class.spec.routed.as_ref().map(|routed| Self::check(view, class, routed))
+    }
+
+    fn check(view: &dyn View, class: &'a TenantNetworkClass, routed: &'a Routed) -> Outcome<Self> {
+        check_cluster(view)?;
+        check_access(routed)?;
+        if class.meta.name.len() > LONGEST_NAME {
+            return invalid(format!("the name of a routed class may have at most {LONGEST_NAME} characters"));
+        }
+        if class.spec.allow_default_network {
+            return invalid(
+                "allowDefaultNetwork cannot be combined with routed, which gives every namespace a network",
+            );
+        }
+
+        let size = routed.block_size.unwrap_or(DEFAULT_BLOCK_SIZE);
+        let Some(block_bits) = (3..=12).find(|bits| size == 1 << bits) else {
+            return invalid(format!("routed.blockSize: {size} is not a power of two from 8 to 4096"));
+        };
+        Ok(Self { class, routed, ranges: ranges(view, routed, block_bits)?, block_bits })
+    }
+
+    pub(super) fn families(&self) -> impl Iterator<Item = Family> {
+        let has = |family: &Family| self.ranges.iter().any(|range| Family::of(&range.addr()) == *family);
+        acl::FAMILIES.into_iter().filter(has)
+    }
+
+    /// Whether new blocks come from a segment. After an edit, the others only keep the tenants that they have.
+    pub(super) fn covers(&self, segment: &Segment<'_>) -> bool {
+        segment.class == &*self.class.meta.name
+            && segment.meta.deleting_at.is_none()
+            && segment.block_bits == self.block_bits
+            && segment.nets.families().eq(self.families())
+            && segment.nets.iter().all(|net| self.ranges.iter().any(|range| range.contains(&net)))
+    }
+}
+
+fn check_cluster(view: &dyn View) -> Outcome {
+    if view.config().secondary {
+        return invalid("routed classes do not work while Weir is a secondary CNI");
+    }
+    if !view.config().enable_lb {
+        return invalid("routed classes do not work with --enable-lb=false");
+    }
+    Ok(())
+}
+
+fn check_access(routed: &Routed) -> Outcome {
+    parse("clients.cidrs", &routed.clients.cidrs)?;
+    parse("externalClients", &routed.external_clients)?;
+    parse("blockedCIDRs", &routed.blocked_cidrs)?;
+
+    if let Some(name) = routed.clients.namespaces.iter().find(|name| !is_label(name.trim())) {
+        return invalid(format!("routed.clients.namespaces: {name:?} is not the name of a namespace"));
+    }
+    if let Some(entry) = routed.shared_services.iter().find(|entry| reference(entry).is_none()) {
+        return invalid(format!("routed.sharedServices: {entry:?} is not of the form NAMESPACE/NAME"));
+    }
+    if !routed.external_clients.is_empty() && !routed.clients.host_network {
+        return invalid(
+            "routed.externalClients needs clients.hostNetwork, because the nodes forward those connections",
+        );
+    }
+    Ok(())
+}
+
+fn ranges(view: &dyn View, routed: &Routed, block_bits: u8) -> Outcome<Vec<IpNet>> {
+    let mut ranges = parse("cidrs", &routed.cidrs)?;
+    for range in &ranges {
+        if let Some(why) = crds::protected::unusable(*range) {
+            return invalid(format!("routed.cidrs: {why}; choose another"));
+        }
+        let longest = range.max_prefix_len() - block_bits - 1;
+        if range.prefix_len() > longest {
+            return invalid(format!(
+                "routed.cidrs: {range} is too small for this blockSize; use at least a /{longest}"
+            ));
+        }
+    }
+
+    let join = steering::cidrs(view, &view.config().node_switch);
+    if join.is_empty() {
+        return pending("waiting for the join subnet");
+    }
+    ranges.retain(|range| join.iter().any(|net| net.addr().is_ipv4() == range.addr().is_ipv4()));
+    if ranges.is_empty() {
+        return invalid("routed.cidrs has no CIDR of the cluster's address family");
+    }
+    Ok(ranges)
+}
+
+fn parse(field: &str, texts: &[String]) -> Outcome<Vec<IpNet>> {
+    let parse = |text: &String| match rows::parse_net(text) {
+        Some(net) => Ok(net),
+        None => invalid(format!("routed.{field}: {text:?} is not a CIDR")),
+    };
+    texts.iter().map(parse).collect()
+}
+
+/// The CIDRs of a list that has been checked.
+pub(super) fn cidrs(texts: &[String]) -> Vec<IpNet> {
+    texts.iter().filter_map(|text| rows::parse_net(text)).collect()
+}

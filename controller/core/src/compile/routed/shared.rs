@@ -1,0 +1,65 @@
+//! The Services that a segment's tenants may reach. Its switch balances them, so its ACLs and all policies see endpoints.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use super::isolation::{self, GRANT};
+use super::segment::Segment;
+use crate::compile::acl::{Addresses, Direction, Rule};
+use crate::compile::report::{Outcome, conflict};
+use crate::compile::service_link::{clients, filters, shared};
+use crate::compile::view::View;
+use crate::compile::{cluster_dns, rows};
+use crate::model::compiled::{Facts, LINK_SET};
+use crate::model::strings::digest;
+use crate::model::watched::{Parsed, Protocol, ServiceSpec};
+
+/// A packet of a TCP connection that was opened through a Service. It has the flag ACK, and not SYN.
+const OPEN: &str = "ct.est && ct_mark.natted == 1 && ct_mark.blocked == 0 && tcp.flags == 0x10/0x12";
+
+/// The Service of an entry, if it can be shared.
+pub(super) fn find<'a>(view: &'a dyn View, entry: &str) -> Outcome<&'a Parsed<ServiceSpec>> {
+    let service = shared::find(view, entry)?;
+    if cluster_dns::is(view, &service.meta.namespace, &service.meta.name) {
+        return conflict(format!(
+            "Service {entry} is not shared: the tenants' own DNS server has its address"
+        ));
+    }
+    Ok(service)
+}
+
+/// The unit of [`crate::model::projected::SharedUnit::RoutedService`].
+pub(in crate::compile) fn compile(view: &dyn View, segment: &str, entry: &str, facts: &mut Facts) {
+    let Some(segment) = Segment::named(view, segment) else { return };
+    let Ok(service) = find(view, entry) else { return };
+
+    let mut by_port = BTreeMap::<(Protocol, u16), BTreeSet<IpAddr>>::new();
+    for backend in shared::backends(view, service) {
+        for port in &service.spec.ports {
+            if let Some(target) = backend.target(backend.endpoint.ip, port) {
+                by_port.entry((port.protocol, target.port())).or_default().insert(target.ip());
+            }
+        }
+    }
+
+    for ((protocol, port), addresses) in by_port {
+        let to = |sets: String| Rule {
+            destinations: vec![Addresses { sets: [sets].into(), ..Addresses::default() }],
+            ports: [(protocol, vec![port..=port])].into(),
+            ..Rule::default()
+        };
+
+        // A change of an address set costs northd little, unlike one of an ACL.
+        let sets = format!("{LINK_SET}shared_{}", digest(&(entry, protocol, port)));
+        filters::address_sets(&sets, facts);
+        facts.entries.extend(addresses.into_iter().map(|ip| rows::address(&sets, ip)));
+        isolation::pass_rule(&segment, Direction::Egress, GRANT, &to(sets), facts);
+
+        // A pod that leaves the Service, as in a blue/green switch, keeps its connections.
+        if protocol == Protocol::Tcp {
+            for (_, matching) in to(clients::need_sets(&service.meta.namespace, facts)).matches() {
+                isolation::pass(&segment, Direction::Egress, GRANT, &format!("{matching} && {OPEN}"), facts);
+            }
+        }
+    }
+}

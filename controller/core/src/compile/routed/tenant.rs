@@ -1,0 +1,106 @@
+//! A routed namespace's part of its unit: it gets blocks as it needs them, and connects them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crds::routed;
+
+use super::isolation::{self, GRANT};
+use super::segment::Segment;
+use super::settings::Settings;
+use super::{blocks, dns};
+use crate::compile::acl::{Addresses, Direction, Rule};
+use crate::compile::service_link::clients;
+use crate::compile::view::View;
+use crate::compile::{report, rows};
+use crate::model::compiled::{Facts, Kind};
+use crate::model::isolation::RESTRICTED;
+use crate::model::watched::{IpPool, Namespace};
+
+/// Returns whether the namespace waits for its first block.
+pub(in crate::compile) fn compile(view: &dyn View, name: &Arc<str>, facts: &mut Facts) -> bool {
+    let stores = view.stores();
+    let mut own = blocks::of(view, name);
+    connect(view, name, &own, facts);
+
+    let Some(class) = stores.class(name) else { return false };
+    let Some(settings) = Settings::of(view, class) else { return false };
+    let Some(namespace) = stores.named::<Namespace>(name) else { return false };
+    let mut warn = |message: String| {
+        rows::warning(facts, &report::reference(&**namespace), &namespace.meta.uid, RESTRICTED, &message)
+    };
+
+    let default = &view.config().default_ls;
+    if let Some(subnet) =
+        view.namespace_subnets(name).iter().find(|it| *it != default && !routed::is_segment(it))
+    {
+        warn(format!(
+            "its pods use Subnet {subnet}, which is bound to it, instead of a block of TenantNetworkClass {}",
+            class.meta.name
+        ));
+        return false;
+    }
+    if stores.subnets_in_use(name).any(|subnet| subnet == default) {
+        warn(format!(
+            "the pods that it had before are in Subnet {default}, and are not isolated; recreate them"
+        ));
+    }
+
+    own.retain(|pool| pool.meta.deleting_at.is_none());
+    if let Ok(settings) = settings
+        && namespace.meta.deleting_at.is_none()
+        && report::readable(view, &[Kind::IpPool]).is_ok()
+        && needs_block(view, &settings, &own)
+    {
+        blocks::claim(view, &settings, &namespace.meta, facts);
+    }
+    own.is_empty()
+}
+
+fn needs_block(view: &dyn View, settings: &Settings<'_>, own: &[&Arc<IpPool>]) -> bool {
+    if own.is_empty() {
+        // The first pod's first lookup must succeed.
+        return !dns::state(view).is_err_and(|problem| problem.is_pending());
+    }
+
+    let mut used = 0;
+    let mut free = 0;
+    for pool in own {
+        let usage = &view.pool_usage(&pool.meta.name).usage;
+        let in_use = usage.v4_using.max(usage.v6_using);
+        // An unused block has room, even before its usage is known.
+        if in_use == 0 {
+            return false;
+        }
+        used += in_use;
+        free += if usage.v4_using >= usage.v6_using { usage.v4_available } else { usage.v6_available };
+    }
+
+    // A block is added before the last one is full, so that no pod waits for it.
+    let reserve = (1 << settings.block_bits) / 8;
+    free <= reserve && used + free < settings.class.spec.quota.addresses().into()
+}
+
+/// Connects a namespace's blocks with each other, and with the pods that it still or again has in the default subnet.
+fn connect(view: &dyn View, namespace: &Arc<str>, own: &[&Arc<IpPool>], facts: &mut Facts) {
+    if own.is_empty() {
+        return;
+    }
+
+    let in_blocks = Addresses { cidrs: blocks::cidrs(own).into_iter().collect(), ..Addresses::default() };
+    let mut all = in_blocks.clone();
+    if view.stores().subnets_in_use(namespace).any(|subnet| *subnet == view.config().default_ls) {
+        all.sets.insert(clients::need_sets(namespace, facts));
+    } else if own.len() == 1 {
+        return;
+    }
+
+    let egress =
+        Rule { sources: vec![in_blocks.clone()], destinations: vec![all.clone()], ..Rule::default() };
+    let ingress = Rule { sources: vec![all], destinations: vec![in_blocks], ..Rule::default() };
+    let names: BTreeSet<_> = own.iter().map(|pool| &pool.spec.subnet).collect();
+    for segment in names.into_iter().filter_map(|name| Segment::named(view, name)) {
+        isolation::pass_rule(&segment, Direction::Egress, GRANT, &egress, facts);
+        isolation::pass_rule(&segment, Direction::Ingress, GRANT, &ingress, facts);
+    }
+}
