@@ -57,10 +57,10 @@ RUN --mount=type=cache,id=weir-cargo,target=/cache,sharing=locked set -eu; \
     export CARGO_HOME=/cache/home CARGO_TARGET_DIR="/cache/$(uname -m)" CARGO_INCREMENTAL=0; \
     find . -type f -exec touch {} +; \
     RUSTC_WORKSPACE_WRAPPER=/src/scripts/rustc-static.sh cargo build --locked --profile "$CARGO_PROFILE" --bins \
-        -p controller -p daemon -p cli -p central -p monitor -p gateway -p speaker -p cni; \
+        -p controller -p daemon -p cli -p central -p monitor -p gateway -p speaker -p dns -p cni; \
     case $CARGO_PROFILE in dev | test) cd "$CARGO_TARGET_DIR/debug" ;; *) cd "$CARGO_TARGET_DIR/$CARGO_PROFILE" ;; esac; \
     mkdir /out; \
-    cp kube-ovn-controller kube-ovn-daemon kube-ovn-speaker kube-ovn weir weir-central weir-monitor weir-gateway /out
+    cp kube-ovn-controller kube-ovn-daemon kube-ovn-speaker kube-ovn weir weir-central weir-monitor weir-gateway weir-dns /out
 COPY --from=go /out/ /out/
 
 FROM scratch AS prebuilt

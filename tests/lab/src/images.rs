@@ -126,7 +126,7 @@ pub enum Binaries {
 }
 
 /// Crates whose programs the image holds, besides the CNI executable.
-const CRATES: &[&str] = &["controller", "daemon", "cli", "central", "monitor", "gateway", "speaker"];
+const CRATES: &[&str] = &["controller", "daemon", "cli", "central", "monitor", "gateway", "speaker", "dns"];
 /// The CNI executable is linked statically, because it runs on the node with whatever libc that has.
 pub(crate) const SHIM: &[&str] = &["rustc", "--quiet", "-p", "cni", "--bin", "kube-ovn"];
 pub(crate) const STATIC: &[&str] =
@@ -141,6 +141,7 @@ pub(crate) const BINARIES: &[&str] = &[
     "weir-central",
     "weir-monitor",
     "weir-gateway",
+    "weir-dns",
 ];
 
 /// The cargo profile for the image: `WEIR_LAB_PROFILE`, or `dev`, which compiles fastest.
