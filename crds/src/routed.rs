@@ -5,6 +5,7 @@
 
 use std::net::IpAddr;
 
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use crate::spec::Routed;
@@ -62,6 +63,9 @@ pub struct Record {
     pub settings: Routed,
     /// The addresses at which tenants reach their DNS server.
     pub nameservers: Vec<IpAddr>,
+    /// The ranges of ClusterIPs, which external clients may not use.
+    #[serde(rename = "serviceCIDRs")]
+    pub service_cidrs: Vec<IpNet>,
 }
 
 impl Record {

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::stale::Changes;
 use crate::host::netlink::Netfilter;
+use crate::kube::routed::Segment;
 use crate::kube::rules::RuleWatches;
 use crate::kube::service_links::ServiceLink;
 use crate::kube::services::ProxyWatches;
@@ -35,6 +36,9 @@ pub(crate) struct Flows {
     pub(crate) services: Arc<ProxyWatches>,
     pub(crate) rules: Arc<RuleWatches>,
     pub(crate) links: Arc<Reflector<ServiceLink>>,
+    pub(crate) segments: Arc<Reflector<Segment>>,
+    /// Weir's namespace.
+    pub(crate) namespace: String,
     pub(crate) ovs: Ovs,
     /// The folder of ovs-vswitchd's control socket.
     pub(crate) folder: PathBuf,
@@ -48,6 +52,7 @@ impl Flows {
             .and(self.services.services.subscribe())
             .and(self.services.slices.subscribe())
             .and(self.links.subscribe())
+            .and(self.segments.subscribe())
             .and(self.cluster.subnets.subscribe());
         self.ovs.connected().await;
         let mut changes = Changes::default();

@@ -43,6 +43,10 @@ pub(super) fn read(flows: &Flows) -> Option<Current> {
     let subnets = flows.cluster.subnets.get();
     let links = flows.links.get();
     let rules = flows.rules.get().filter(|_| services.settled() && slices.settled() && subnets.synced)?;
+    let segments = flows.segments.get();
+    if !segments.synced && subnets.objects.keys().any(|name| crds::routed::is_segment(name)) {
+        return None;
+    }
     let mut all: Set = rules.iter().flat_map(|rule| rule.translations.iter().cloned()).collect();
     let mut tenants = Tenants { default_vpc: flows.cluster_router.as_str().into(), ..Tenants::default() };
     tenants.attached = flows.secondary;
@@ -71,7 +75,11 @@ pub(super) fn read(flows: &Flows) -> Option<Current> {
         let service = has_udp.then(|| services.objects.get(&(namespace.clone(), (*slice.service).into())));
         let Some(service) = service.flatten() else { continue };
         let targets: BTreeMap<_, _> = udp(&slice.ports).map(|port| (&port.name, port.number)).collect();
-        for ip in service.cluster_ips.iter().chain(&service.ingress_ips) {
+        // Routed tenants reach their DNS server at the addresses of the cluster's.
+        let is_routed_dns = **namespace == *flows.namespace && *slice.service == *crds::routed::DNS;
+        let nameservers =
+            segments.objects.values().filter(|_| is_routed_dns).flat_map(|it| &it.0.nameservers);
+        for ip in service.cluster_ips.iter().chain(&service.ingress_ips).chain(nameservers) {
             let backends = slice.endpoints.iter().filter(|endpoint| endpoint.ip.is_ipv4() == ip.is_ipv4());
             for front in std::iter::once(ip).chain(exported_at.get(ip)) {
                 all.extend(backends.clone().map(|endpoint| Translation::Backend(*front, endpoint.ip)));

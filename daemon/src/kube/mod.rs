@@ -19,6 +19,7 @@ mod probes;
 mod projection;
 mod reflect;
 mod refusal;
+pub(crate) mod routed;
 pub(crate) mod rules;
 pub(crate) mod service_links;
 pub(crate) mod services;

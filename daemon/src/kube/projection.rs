@@ -11,6 +11,7 @@ use super::ipsec::IpsecView;
 use super::load_balancers::Layer2Address;
 use super::namespaces::NamespaceUid;
 use super::northd::NorthdView;
+use super::routed::Segment;
 use super::rules::Rule;
 use super::service_links::ServiceLink;
 use super::services::{EndpointSlice, ProxiedService, ProxyNode};
@@ -62,6 +63,7 @@ cluster_fact!(
     OvnEipView,
     Layer2Address,
     ServiceLink,
+    Segment,
     Resolver,
     SelectedPort,
     Firewall,

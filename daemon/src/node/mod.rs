@@ -19,6 +19,7 @@ pub mod mtu;
 mod pause;
 pub mod reconcile;
 pub(crate) mod rerouted;
+pub(crate) mod routed;
 pub(crate) mod service_links;
 pub(crate) mod shared_meters;
 pub(crate) mod tunnel_guard;

@@ -73,6 +73,10 @@ pub async fn run(flags: &Flags, host: HostNet) -> anyhow::Result<Vec<String>> {
         Ok(removed) => done.extend(removed.then(|| "removed the rules for exported Services".to_owned())),
         Err(error) => left.push(format!("the rules for exported Services: {error}")),
     }
+    match crate::node::routed::forwarding::remove().await {
+        Ok(removed) => done.extend(removed.then(|| "removed the rules for routed tenants".to_owned())),
+        Err(error) => left.push(format!("the rules for routed tenants: {error}")),
+    }
     match crate::node::load_balancers::remove().await {
         Ok(removed) => {
             done.extend(removed.then(|| "removed the rules for LoadBalancer addresses".to_owned()))

@@ -145,9 +145,11 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
     tasks.keep("netlink driver", host.netlink.ended());
     tasks.keep("netlink monitor", monitor(host.clone(), changes.clone()));
     tasks.keep("drift listener", drift::listen(host.clone(), changes.clone()));
+    let segments = Arc::new(Reflector::new("routed-subnets"));
     let links = Arc::new(Reflector::new("service-links").optional());
     let services = services::Services {
         links: links.clone(),
+        segments: segments.clone(),
         flags: flags.clone(),
         settings: options.proxy,
         client: kube.clone(),
@@ -281,6 +283,10 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
     tasks.keep(
         "upstream gateway loop",
         crate::node::upstream_gateways::run(parts.clone(), ovs_sockets.clone()),
+    );
+    tasks.keep(
+        "routed tenant loop",
+        crate::node::routed::run(parts.clone(), segments, kube.clone(), ovs_sockets.clone()),
     );
     tasks.keep("tunnel port loop", crate::node::flow_tunnels::run(parts.clone()));
     let underlay_lb = UnderlayLb::new(parts.clone(), ovs_sockets.clone());

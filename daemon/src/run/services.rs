@@ -12,6 +12,7 @@ use crate::base::supervise::Tasks;
 use crate::conntrack::Flows;
 use crate::host::hostnet::HostNet;
 use crate::host::netlink::Change;
+use crate::kube::routed::Segment;
 use crate::kube::rules::RuleWatches;
 use crate::kube::service_links::ServiceLink;
 use crate::kube::services::ProxyWatches;
@@ -24,6 +25,7 @@ use crate::telemetry::metrics::Metrics;
 pub(super) struct Services {
     pub(super) flags: Arc<Flags>,
     pub(super) links: Arc<Reflector<ServiceLink>>,
+    pub(super) segments: Arc<Reflector<Segment>>,
     pub(super) settings: ProxyFlags,
     pub(super) client: kube::Client,
     pub(super) cluster: Arc<Cluster>,
@@ -41,7 +43,8 @@ impl Services {
         tasks: &mut Tasks,
         cancel: &CancellationToken,
     ) -> (watch::Receiver<Option<BTreeSet<IpNet>>>, Arc<ProxyWatches>) {
-        let Self { flags, links, settings, client, cluster, ovs, host, metrics, changes, recorder } = self;
+        let Self { flags, links, segments, settings, client, cluster, ovs, host, metrics, changes, recorder } =
+            self;
         let watches = ProxyWatches::new();
         let watches = Arc::new(if flags.kube_proxy_replacement {
             watches
@@ -49,6 +52,7 @@ impl Services {
             watches.reduced(&flags.node_name())
         });
         let rules = Arc::new(RuleWatches::new());
+        let namespace = flags.env.pod_namespace.clone().unwrap_or_else(|| "kube-system".to_owned());
         let flows = Flows {
             node: flags.node_name(),
             cluster_router: flags.cluster_router.clone(),
@@ -56,6 +60,8 @@ impl Services {
             cluster: cluster.clone(),
             services: watches.clone(),
             links,
+            segments,
+            namespace: namespace.clone(),
             rules: rules.clone(),
             ovs: ovs.clone(),
             folder: daemons::ovs_folder(&flags),
@@ -63,7 +69,7 @@ impl Services {
         tasks.keep("stale flow loop", flows.run());
         let sessions = bgp::Reporter {
             node: flags.node_name(),
-            namespace: flags.env.pod_namespace.clone().unwrap_or_else(|| "kube-system".to_owned()),
+            namespace,
             client: client.clone(),
             cluster: cluster.clone(),
             rules: rules.clone(),

@@ -8,6 +8,7 @@ use serde_json::json;
 use super::segment::Segment;
 use super::settings::{self, Settings};
 use super::{dns, ranges, shared};
+use crate::compile::lookup::services;
 use crate::compile::report::{self, Outcome, pending, problem};
 use crate::compile::rows;
 use crate::compile::view::View;
@@ -22,6 +23,7 @@ pub(in crate::compile) fn compile(view: &dyn View, class: &TenantNetworkClass, f
     let mut record = Record::default();
     record.settings = settings.routed.clone();
     record.nameservers = dns::nameservers(view);
+    record.service_cidrs = services::cidrs(view).into_iter().collect();
     let record = json!(record).to_string();
 
     let segments: Vec<_> = Segment::all(view).filter(|segment| segment.class == &*class.meta.name).collect();

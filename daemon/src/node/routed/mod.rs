@@ -1,0 +1,28 @@
+//! The node's part in isolating the tenants of routed classes: what OVN's ACLs cannot see or cannot filter.
+
+pub(crate) mod forwarding;
+mod ports;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::context::NodeContext;
+use crate::kube::Reflector;
+use crate::kube::routed::{self, Segment};
+
+/// The reason of the node's events.
+const FAILED: &str = "TenantIsolationFailed";
+
+/// `folder` has OVS's sockets.
+pub(crate) async fn run(
+    context: NodeContext,
+    segments: Arc<Reflector<Segment>>,
+    client: kube::Client,
+    folder: PathBuf,
+) {
+    tokio::join!(
+        routed::follow(&segments, &context.cluster, &client),
+        forwarding::keep(&context, &segments),
+        ports::keep(&context, &folder),
+    );
+}
