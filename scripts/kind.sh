@@ -109,16 +109,15 @@ install_weir() {
 }
 
 run_example() {
-  say "two tenants with the same CIDR"
-  kubectl apply -f examples/service-links/administrator.yaml
-  for tenant in acme globex; do
-    kubectl --namespace $tenant apply -f examples/service-links/tenant.yaml
-    kubectl --namespace $tenant wait --for=condition=Ready --timeout=5m tenant-network/main
+  say "two isolated tenants"
+  kubectl apply -f examples/routed/administrator.yaml
+  for tenant in team-a team-b; do
+    kubectl --namespace $tenant apply -f examples/routed/app.yaml
     kubectl --namespace $tenant rollout status deployment/web --timeout=5m
   done
 
-  for tenant in acme globex; do
-    fetch=(kubectl --namespace platform exec deployment/client -- timeout 5 wget -qO- "web.$tenant")
+  for tenant in team-a team-b; do
+    fetch=(kubectl --namespace infra exec deployment/client -- timeout 5 wget -qO- "web.$tenant")
     retry "${fetch[@]}"
     echo "http://web.$tenant answers: $("${fetch[@]}")"
   done

@@ -30,7 +30,7 @@ use kubernetes::Kubernetes;
 static ALLOCATOR: &StatsAlloc<std::alloc::System> = &INSTRUMENTED_SYSTEM;
 
 /// Examples that can exist side by side. A namespace follows the file whose objects name none.
-const SETS: [&str; 4] = [
+const SETS: [&str; 5] = [
     "addresses bgp domain-names flows gateways host-firewall load-balancer network-policy network-policy-allow \
      admin-policy node-port qos racks services subnets vpcs",
     "tenants/0-network tenants/1-dns tenants/2-red tenants/3-blue tenants/4-egress gateway-bfd \
@@ -38,6 +38,7 @@ const SETS: [&str; 4] = [
     "vpc-bgp/0-network vpc-bgp/1-red vpc-bgp/2-blue evpn",
     "underlay secondary-networks virtual-machine interconnection dpdk sriov service-links/administrator \
      service-links/tenant:acme service-links/tenant:globex",
+    "routed/administrator routed/app:team-a routed/app:team-b",
 ];
 /// These have no object that the controller accepts.
 const OTHERS: &str = "refused databases/claim databases/external-values databases/volume-values";

@@ -18,7 +18,7 @@ const TENANTS: &str = "tenants/0-network tenants/1-dns tenants/2-red tenants/3-b
     gateway-bfd tenant-networks/administrator tenant-networks/tenant";
 const ROUTERS: &str = "vpc-bgp/0-network vpc-bgp/1-red vpc-bgp/2-blue evpn";
 const OTHERS: &str = "underlay secondary-networks virtual-machine interconnection dpdk sriov \
-    service-links/administrator service-links/tenant";
+    service-links/administrator service-links/tenant routed/administrator routed/app";
 
 #[apply(cluster_test)]
 fn overlays(cluster: &Cluster) -> Result<()> {
@@ -66,6 +66,9 @@ fn read(cluster: &Cluster, files: &str) -> Result<Vec<Value>> {
             }
             if file == "service-links/tenant" {
                 object["metadata"]["namespace"] = "acme".into();
+            }
+            if file == "routed/app" {
+                object["metadata"]["namespace"] = "team-a".into();
             }
             // The lab has no other cluster to connect to, and no CPU time for all pods at once.
             if object["metadata"]["name"] == crds::interconnection::CONFIG_MAP {

@@ -28,8 +28,8 @@ fn expect_to_survive_restarts(cluster: &Cluster) -> Result<()> {
             None,
         )?;
         eventually("both tenants to answer", || {
-            let fetch = "kubectl -n platform exec deploy/client -- timeout 5 wget -qO- web.acme web.globex";
-            run(cluster, fetch, Some("acme\nglobex\n"))
+            let fetch = "kubectl -n infra exec deploy/client -- timeout 5 wget -qO- web.team-a web.team-b";
+            run(cluster, fetch, Some("team-a\nteam-b\n"))
         })?;
     }
     Ok(())

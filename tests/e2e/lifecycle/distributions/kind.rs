@@ -64,9 +64,9 @@ fn make_kind_works_as_documented_and_survives_a_restart() -> Result<()> {
         let restart = "docker stop weir-control-plane weir-worker; docker start weir-worker; docker start weir-control-plane";
         step("restart the nodes", || terminal.enter(restart))?;
         wait_for("the tenants to answer again", std::time::Duration::from_secs(420), || {
-            let fetch = "kubectl -n platform exec deploy/client -- timeout 5 wget -qO- web.acme web.globex";
+            let fetch = "kubectl -n infra exec deploy/client -- timeout 5 wget -qO- web.team-a web.team-b";
             let printed = terminal.enter(fetch)?;
-            Ok(if printed == "acme\nglobex\n" { Look::Ready(()) } else { Look::NotYet(printed) })
+            Ok(if printed == "team-a\nteam-b\n" { Look::Ready(()) } else { Look::NotYet(printed) })
         })?;
         step("weir status --wait", || terminal.enter("weir status --wait"))?;
         terminal.expect_traffic_between_nodes()?;

@@ -32,7 +32,7 @@ fn readme_example() -> Result<Step> {
 
     let (succeeding, last) = commands.rsplit_once('\n').context("only one command")?;
     let script = format!("{succeeding}\nif {last}\nthen exit 1; fi");
-    Ok(Step { host: "admin".into(), script, printed: Some("...\nacme\n".into()), ..Step::default() })
+    Ok(Step { host: "admin".into(), script, printed: Some("...\nteam-a\n".into()), ..Step::default() })
 }
 
 /// Runs a script in the clone, with the lab's kubectl and weir.

@@ -5,6 +5,7 @@ use e2e::cluster::Cluster;
 use e2e::document;
 use e2e::lifecycle::with_lab;
 use lab::checks::show::manifest;
+use lab::checks::{example, service_links};
 use lab::images::Binaries;
 use lab::plan::{Family, SERVICE_DNS};
 use lab::state::Lab;
@@ -80,12 +81,17 @@ fn the_example_works_with_the_names_and_policies_of_rke2() -> Result<()> {
         document::run(cluster, &readme_example()?)?;
 
         // The example's last command would also fail without DNS.
-        let own_name = "kubectl -n acme exec deploy/web -- sh -c 'for try in 1 2 3 4 5; do timeout 5 wget -qO- web && exit; done; exit 1'";
-        run(cluster, own_name, Some("acme\n"))?;
+        let own_name = "kubectl -n team-a exec deploy/web -- sh -c 'for try in 1 2 3 4 5; do timeout 5 wget -qO- web && exit; done; exit 1'";
+        run(cluster, own_name, Some("team-a\n"))?;
+
+        // A service link also needs the image of the cluster's DNS.
+        example::apply(&cluster.lab, service_links::ADMINISTRATOR)?;
+        service_links::start_tenants(&cluster.lab)?;
+        run(cluster, &own_name.replace("team-a", "acme"), Some("acme\n"))?;
 
         let servers = "kubectl -n kube-system get pods -l ovn.kubernetes.io/service-link=dns";
         let secrets = format!("{servers} -o jsonpath='{{.items[*].spec.imagePullSecrets[*].name}}'");
-        run(cluster, &secrets, Some("registry registry\n"))?;
+        run(cluster, &secrets, Some("registry registry registry registry\n"))?;
 
         run(cluster, "helm uninstall weir -n kube-system --timeout 10m", None)?;
         run(cluster, &format!("{servers} -o name"), Some(""))

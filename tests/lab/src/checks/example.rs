@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 use super::probe::{self, PodView};
-use super::{Outcome, policy, service_links, services, underlay};
+use super::{Outcome, policy, routed, service_links, services, underlay};
 use crate::plan::Family;
 use crate::progress::{Look, at_once, scaled, wait_for};
 use crate::run::capture_with_input;
@@ -19,6 +19,12 @@ pub(super) const CONVERGENCE: Duration = Duration::from_secs(30);
 /// Checks all examples in parallel.
 pub(super) fn run_all(lab: &Lab) -> Result<Vec<Outcome>> {
     let outcomes = at_once(vec![
+        Box::new(|| {
+            Ok(match service_links::is_enabled(lab) {
+                true => run(lab, routed::ADMINISTRATOR, routed::check, routed::wait_removed),
+                false => Vec::new(),
+            })
+        }),
         Box::new(|| Ok(run(lab, "services.yaml", services::check, |_| Ok(())))),
         Box::new(|| Ok(run(lab, "underlay.yaml", underlay::check, underlay::wait_released))),
         Box::new(|| Ok(run(lab, "network-policy.yaml", policy::check, |_| Ok(())))),

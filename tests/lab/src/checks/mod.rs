@@ -5,9 +5,11 @@
 pub mod example;
 mod policy;
 pub mod probe;
+pub mod routed;
 pub mod service_links;
 mod services;
 pub mod show;
+mod tenants;
 mod underlay;
 
 use std::sync::Mutex;
