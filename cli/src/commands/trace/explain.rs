@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::logical::{Step, backends, between};
 use super::packet::{Packet, Protocol};
-use super::{Hop, Verdict, service_link, tenants};
+use super::{Hop, Verdict, routed, service_link, tenants};
 use crate::cluster::database::NORTHBOUND;
 use crate::cluster::{Cluster, MetaExt};
 
@@ -238,7 +238,16 @@ impl<'a> Context<'a> {
         };
         let mut of_spec = spec.into_iter().flat_map(|spec| &spec.acls).enumerate().filter(same_rank);
         let of_spec = of_spec.find(|(_, acl)| squeezed(&acl.r#match) == squeezed(matching));
-        let hop = if let Some((index, _)) = of_spec {
+        let by_class = routed::Dropped {
+            subnet,
+            is_egress: direction == "egress",
+            packet: received,
+            service: self.service.as_deref(),
+        };
+        let by_class = by_class.explain(&self.subnets).filter(|_| action == "dropped" && group.is_empty());
+        let hop = if let Some(hop) = by_class {
+            hop
+        } else if let Some((index, _)) = of_spec {
             Hop::new("Subnet", subnet, format!("spec.acls[{index}] matches {matching}"))
         } else if let Some((kind, name)) = self.policies.get(group) {
             let (name, rule, verb) = match (&**name, action) {

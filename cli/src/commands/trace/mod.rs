@@ -7,6 +7,7 @@ mod host_firewall;
 mod logical;
 mod nodes;
 mod packet;
+mod routed;
 mod service_link;
 mod tenants;
 

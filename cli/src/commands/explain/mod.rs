@@ -1,5 +1,7 @@
 //! `weir explain`: an object's state in a few lines.
 
+mod routed;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::process::ExitCode;
@@ -169,6 +171,7 @@ fn summarize(cluster: &Cluster, recipient: &Recipient, subject: &Subject) -> Res
         }
     }
     service_link(cluster, &object, &metadata, &mut lines)?;
+    routed::describe(cluster, &object, &metadata, &mut lines)?;
     match &pod {
         Some(pod) => interfaces_of(pod, subject.nic.as_ref(), &mut lines),
         None if object.kind() == "VirtualMachine" => retained(cluster, &metadata, &mut lines)?,
