@@ -31,6 +31,7 @@ pub mod manifest;
 pub mod network;
 pub mod open_connections;
 pub mod proxy;
+pub mod routed;
 pub mod servers;
 pub mod settings;
 pub mod sockets;

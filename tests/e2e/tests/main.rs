@@ -47,6 +47,7 @@ mod policies;
 mod probes;
 mod provider;
 mod restart;
+mod routed;
 mod routing;
 mod scale;
 mod security;

@@ -1,4 +1,4 @@
-//! Edits under open connections, the probe proxy, and packets of any size.
+//! Routed tenants, edits under open connections, the probe proxy, and packets of any size.
 
 use anyhow::{Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
@@ -51,7 +51,8 @@ fn probe_proxy(cluster: &Cluster) -> Result<()> {
 #[test]
 fn revoked_access_ends_and_allowed_traffic_survives() -> Result<()> {
     type Check = fn(&Cluster) -> Result<()>;
-    let checks: [(&str, Check); 3] = [
+    let checks: [(&str, Check); 4] = [
+        ("routed tenants", e2e::routed::each_grant_opens_only_its_own_paths),
         ("open connections", open_connections),
         ("the probe proxy", probe_proxy),
         ("packets of any size", e2e::full_size::every_path_carries_packets_of_any_size),

@@ -212,6 +212,27 @@ features:
       ips: [198.51.100.200..198.51.100.219, "2001:db8:200::200..2001:db8:200::219"]
       loadBalancer: {modes: [router]}
 
+- name: a routed class
+  permanent: true
+  objects:
+  - {kind: Namespace, metadata: {name: east, labels: {<<: *restricted, tenant-class: routed}}}
+  - {kind: Namespace, metadata: {name: west, labels: {<<: *restricted, tenant-class: routed}}}
+  - kind: TenantNetworkClass
+    metadata: {name: routed}
+    spec:
+      namespaceSelector: {matchLabels: {tenant-class: routed}}
+      routed:
+        cidrs: [{oneOf: [10.176.0.0/16, 10.176.0.0/14]}, "fd00:10:176::/64"]
+        sharedServices: {oneOf: [[open/two], [open/two, default/kubernetes]]}
+        clients: {namespaces: [open], hostNetwork: {oneOf: [true, false]}}
+        natOutgoing: true
+  - {kind: Pod, metadata: {name: east, namespace: east}, spec: *n1}
+  paths:
+  - {from: two, to: {pod: east}, answer: east}
+  - {from: east, to: {clusterIP: open/two}, port: 80, answer: two}
+  - {from: east, to: out, answer: out}
+  never: [[east, one], [east, two], [east, host]]
+
 - name: the account of the VPCs' DNS servers
   permanent: true
   objects:
@@ -238,6 +259,22 @@ features:
         spec: *pod
   paths: [{from: one, to: {pod: newcomer}, answer: newcomer}]
   never: [[one, newcomer], [newcomer, one]]
+
+- name: a routed tenant's application
+  objects:
+  - kind: Deployment
+    metadata: {name: west, namespace: west}
+    spec: {replicas: {oneOf: [1, 2]}, template: {spec: *pod}}
+  - kind: Service
+    metadata: {name: west, namespace: west}
+    spec: {ipFamilyPolicy: RequireDualStack, selector: {app: west}, ports: *ports}
+  - kind: NetworkPolicy
+    metadata: {name: everything, namespace: west}
+    spec: {podSelector: {}, ingress: [{}], egress: [{}]}
+  paths:
+  - {from: one, to: {clusterIP: west/west}, port: 80, answer: west}
+  - {from: west, to: {clusterIP: west/west}, port: 80, answer: west}
+  never: [[west, east], [east, west], [west, one]]
 
 - name: a NetworkPolicy
   objects:

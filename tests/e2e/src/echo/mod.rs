@@ -18,7 +18,7 @@ use lab::checks::probe::PodView;
 use lab::state::Node;
 use lab::{kernel, netns, node};
 
-pub(crate) use self::streams::Streams;
+pub(crate) use self::streams::{Datagrams, Streams};
 pub use self::table::serve;
 use self::table::{Opening, Request, Table};
 use crate::cluster::Cluster;

@@ -112,3 +112,22 @@ impl Streams {
         self.udp_ends.receive(&mut self.udp)
     }
 }
+
+/// UDP in one direction, for a path that may be closed from the start.
+pub(crate) struct Datagrams(Ends);
+
+impl Datagrams {
+    /// Sends nothing yet.
+    pub(crate) fn open(client: &Place, to: SocketAddr, server: &Place, listen: SocketAddr) -> Result<Self> {
+        Ok(Self(Ends {
+            client: client.open(Opening::UdpClient, to)?,
+            server: server.open(Opening::UdpServer, listen)?,
+        }))
+    }
+
+    /// Sends one more, and returns whether any has arrived since the last call.
+    pub(crate) fn send(&self) -> Result<bool> {
+        self.0.client.send(1)?;
+        Ok(self.0.server.receive(false)? > 0)
+    }
+}

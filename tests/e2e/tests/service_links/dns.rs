@@ -25,7 +25,7 @@ const NAMES: &str = "web.acme WEB.Acme _http._tcp.web.acme members.acme member-0
     kubernetes.default _https._tcp.kubernetes.default echo.platform _udp._udp.echo.platform missing.echo.platform";
 
 /// The response code and the records, without their order and lifetimes.
-fn ask(client: &Host, server: IpAddr, query: &Query) -> Result<String> {
+pub(crate) fn ask(client: &Host, server: IpAddr, query: &Query) -> Result<String> {
     let mut request = Message::query();
     request.metadata.recursion_desired = true;
     request.add_query(query.clone());

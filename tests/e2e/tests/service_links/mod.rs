@@ -1,11 +1,11 @@
 //! `examples/service-links/`: two tenants with one CIDR share Services of the default VPC and export their own.
 
-mod dns;
+pub(crate) mod dns;
 mod edits;
 mod failover;
 mod outside;
 mod plain_vpcs;
-mod software;
+pub(crate) mod software;
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -93,7 +93,7 @@ fn create(
 }
 
 /// The network namespace of an app's pod.
-fn host(cluster: &Cluster, namespace: &str, app: &str) -> Result<Host> {
+pub(crate) fn host(cluster: &Cluster, namespace: &str, app: &str) -> Result<Host> {
     let mut host = Host::pod(cluster, &ready_pod(&cluster.lab, namespace, app)?)?;
     host.name = format!("{namespace}/{app}");
     Ok(host)
@@ -128,7 +128,7 @@ fn exported_at(cluster: &Cluster, tenant: &str) -> Result<Vec<SocketAddr>> {
 }
 
 /// Checks that no address accepts a connection.
-fn closed(from: &Host, addresses: &[SocketAddr]) -> Result<()> {
+pub(crate) fn closed(from: &Host, addresses: &[SocketAddr]) -> Result<()> {
     ensure!(!addresses.is_empty(), "no address to try");
     let connects =
         |to| from.run(|| Ok(std::net::TcpStream::connect_timeout(to, std::time::Duration::from_secs(2))?));
@@ -143,7 +143,7 @@ fn closed(from: &Host, addresses: &[SocketAddr]) -> Result<()> {
 }
 
 /// Waits until a command of `weir` prints all these words.
-fn says(cluster: &Cluster, line: &str, words: &[&str]) -> Result<()> {
+pub(crate) fn says(cluster: &Cluster, line: &str, words: &[&str]) -> Result<()> {
     eventually(line, || {
         let text = ko(cluster, line)?;
         ensure!(words.iter().all(|word| text.contains(word)), "{text}");

@@ -50,7 +50,7 @@ impl Drop for Program {
     }
 }
 
-fn curl(from: &Host, arguments: &[&str]) -> Result<String> {
+pub(crate) fn curl(from: &Host, arguments: &[&str]) -> Result<String> {
     from.run(|| capture(command("curl", ["-fsS", "--max-time", "3", "--noproxy", "*"]).args(arguments)))
 }
 
@@ -130,8 +130,13 @@ impl Drop for OnNode<'_> {
     }
 }
 
-fn webhook(server: &mut OnNode<'_>, tenant: &str, folder: &Path) -> Result<()> {
-    let cluster = server.cluster;
+/// Runs a webhook in the tenant's pod `web`. `prepare` runs once its Service exists.
+pub(crate) fn webhook(
+    cluster: &Cluster,
+    tenant: &str,
+    folder: &Path,
+    prepare: impl FnOnce() -> Result<()>,
+) -> Result<()> {
     let lab = &cluster.lab;
     let name = format!("hook.{tenant}.svc");
     pki::certify(
@@ -145,8 +150,7 @@ fn webhook(server: &mut OnNode<'_>, tenant: &str, folder: &Path) -> Result<()> {
     let program = Program::start(&host(cluster, tenant, "web")?, python.current_dir(folder))?;
     let spec = json!({ "selector": { "app": "web" }, "ports": [{ "port": 443, "targetPort": 8443 }] });
     create(cluster, ("v1", "Service"), tenant, "hook", spec)?;
-    edit(cluster, tenant, "tnet/main", json!({ "exportedServices": ["*"] }))?;
-    server.relay((probe::cluster_ips(lab, tenant, "hook")?[0], 443).into())?;
+    prepare()?;
     let bundle = capture(command("base64", ["-w0"]).arg(lab.path("pki/ca.crt")))?;
     let configuration = json!({
         "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration", "metadata": { "name": tenant },
@@ -259,7 +263,10 @@ fn watches_webhooks_traefik_and_prometheus_work_for_both_tenants(cluster: &Clust
         start_tenants(lab)?;
         let watches = TENANTS.into_iter().map(|tenant| watch(cluster, tenant)).collect::<Result<Vec<_>>>()?;
         for tenant in TENANTS {
-            webhook(&mut server, tenant, folder.path())?;
+            webhook(cluster, tenant, folder.path(), || {
+                edit(cluster, tenant, "tnet/main", json!({ "exportedServices": ["*"] }))?;
+                server.relay((probe::cluster_ips(lab, tenant, "hook")?[0], 443).into())
+            })?;
             cluster.kubectl(&["-n", tenant, "scale", "deployment/web", "--replicas=2"])?;
         }
         let platform = host(cluster, "platform", "client")?;
