@@ -121,6 +121,8 @@ impl Table {
             }
             Request::Accept { listener } => {
                 let Socket::Listener(listener) = self.socket(listener)? else { bail!("not a listener") };
+                // Just after an edit, a cached flow can still block the end of a handshake that the client has completed.
+                socket2::SockRef::from(&*listener).set_read_timeout(Some(Duration::from_secs(5)))?;
                 let socket = Socket::tcp(listener.accept()?.0)?;
                 Ok(self.add(socket))
             }
