@@ -336,7 +336,7 @@ soak-controller: bootstrap ## The simulator with many seeds (WEIR_SIM_SEEDS=1000
 soak-isolation: export WEIR_ISOLATION_SEEDS ?= 300
 soak-isolation: export WEIR_ISOLATION_FIRST ?= $(shell date +%s)
 soak-isolation: $(LAB) tools ## Tenant isolation on random mixes of features (WEIR_ISOLATION_SEEDS=300, from WEIR_ISOLATION_FIRST)
-	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test --workspace --test integration -- isolation::a_restricted_tenant isolation::connections
+	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test --workspace --test integration -- isolation::a_restricted_tenant isolation::connections isolation::routed
 
 # Needs a nightly toolchain and a C++ compiler.
 fuzz: export FUZZ_SECONDS ?= 3600

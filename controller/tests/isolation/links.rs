@@ -19,14 +19,14 @@ const DEFAULT: [&str; 2] = ["one", "two"];
 const LINKED: [&str; 2] = ["red", "blue"];
 const CIDRS: &str = "10.16.0.0/16,fd00:16::/112";
 const PEER_CIDRS: &str = "10.17.0.0/16,fd00:17::/112";
-const NODE: &str = "node-n1";
+pub(super) const NODE: &str = "node-n1";
 /// Hosts outside the cluster. Packets for them leave through the node's port.
 const OUTSIDE: [&str; 2] = ["198.51.100.7:8080", "[2001:db8::7]:8080"];
 
 /// The sending port, the receiving port, and whether it is IPv6.
-type Delivery = (String, String, bool);
+pub(super) type Delivery = (String, String, bool);
 
-fn port(namespace: &str) -> String {
+pub(super) fn port(namespace: &str) -> String {
     format!("p.{namespace}")
 }
 
@@ -34,14 +34,19 @@ fn vips(index: usize) -> [String; 2] {
     [format!("10.96.0.{}", index + 1), format!("fd00:96::{}", index + 1)]
 }
 
-async fn start(rig: &Rig) -> Cluster<'_> {
+/// A dual-stack cluster with the node `n1`.
+pub(super) async fn empty_cluster(rig: &Rig) -> Cluster<'_> {
     rig.node("n1", "192.0.2.1");
     let flags = [
         &format!("--default-cidr={CIDRS}"),
         "--node-switch-cidr=100.64.0.0/16,fd00:64::/112",
         "--service-cluster-ip-range=10.96.0.0/12,fd00:96::/112",
     ];
-    let cluster = Cluster { rig, controller: rig.start(&flags).await, ovn: Ovn::start(&rig.database) };
+    Cluster { rig, controller: rig.start(&flags).await, ovn: Ovn::start(&rig.database) }
+}
+
+async fn start(rig: &Rig) -> Cluster<'_> {
+    let cluster = empty_cluster(rig).await;
     let peering = |remote: &str, host: u8| json!([{ "remoteVpc": remote, "localConnectIP": format!("169.254.0.{host}/30") }]);
     let routes = json!([{ "cidr": "0.0.0.0/0", "nextHopIP": "169.254.0.1" }]);
     let mut objects = Vec::from_iter(NAMESPACES.map(|name| object("Namespace", "", name, json!({}))));
@@ -55,10 +60,17 @@ async fn start(rig: &Rig) -> Cluster<'_> {
         objects.push(object("Subnet", "", &format!("{name}-net"), spec));
     }
     cluster.apply(objects).await;
+    add_apps(&cluster, NAMESPACES).await;
     cluster
-        .apply(NAMESPACES.map(|name| object("Pod", name, "p", json!({ "nodeName": "n1" }))).to_vec())
+}
+
+/// Gives each namespace a pod `p` and a Service `p`.
+pub(super) async fn add_apps<const N: usize>(cluster: &Cluster<'_>, namespaces: [&str; N]) {
+    let rig = cluster.rig;
+    cluster
+        .apply(namespaces.map(|name| object("Pod", name, "p", json!({ "nodeName": "n1" }))).to_vec())
         .await;
-    for (index, name) in NAMESPACES.into_iter().enumerate() {
+    for (index, name) in namespaces.into_iter().enumerate() {
         let ips = rig.api.get(&format!("{API}/ips/{}", port(name))).unwrap()["spec"]["ipAddress"].take();
         let endpoint = |ip| json!({ "addresses": [ip], "targetRef": { "kind": "Pod", "name": "p" } });
         let mut slice = object("EndpointSlice", name, "p", Value::Null);
@@ -73,7 +85,6 @@ async fn start(rig: &Rig) -> Cluster<'_> {
             json!({ "clusterIPs": vips(index), "ports": [{ "port": 80 }] }),
         ));
     }
-    cluster
 }
 
 /// Gives a Vpc random settings, including entries that must have no effect, and returns what they grant.
@@ -105,7 +116,7 @@ fn configure(rig: &Rig, mix: &mut Mix, vpc: &str) -> BTreeSet<Delivery> {
 }
 
 /// Every VIP that OVN has, and another port of those and of all other addresses, and the outside hosts.
-fn targets(rig: &Rig, ports: &[Port]) -> BTreeSet<SocketAddr> {
+pub(super) fn targets(rig: &Rig, ports: &[Port]) -> BTreeSet<SocketAddr> {
     let replica = rig.database.dump("OVN_Northbound").unwrap();
     let served = replica.rows("Load_Balancer").flat_map(|row| row.get("vips").unwrap().map_strings());
     let served: BTreeSet<SocketAddr> = served.map(|(vip, _)| vip.parse().unwrap()).collect();
@@ -121,7 +132,12 @@ fn targets(rig: &Rig, ports: &[Port]) -> BTreeSet<SocketAddr> {
 }
 
 /// The SYNs of a port. Their DSCP names the step and the sender, since a link changes addresses and ports.
-fn syns(cluster: &Cluster<'_>, from: &Port, dscp: usize, targets: &BTreeSet<SocketAddr>) -> Vec<String> {
+pub(super) fn syns(
+    cluster: &Cluster<'_>,
+    from: &Port,
+    dscp: usize,
+    targets: &BTreeSet<SocketAddr>,
+) -> Vec<String> {
     let router = cluster.ovn.router_mac(&format!("{}-{}", from.vpc, from.subnet));
     let (v4, v6) = from.end.ips[0].split_once(',').unwrap();
     let class = dscp << 2;
@@ -142,7 +158,7 @@ fn syns(cluster: &Cluster<'_>, from: &Port, dscp: usize, targets: &BTreeSet<Sock
 }
 
 /// The DSCP, source address and destination port of a SYN.
-fn parse_syn(frame: &[u8]) -> Option<(usize, IpAddr, u16)> {
+pub(super) fn parse_syn(frame: &[u8]) -> Option<(usize, IpAddr, u16)> {
     let ip = &frame[14..];
     let (class, source, tcp) = match frame[12..14] {
         [0x08, 0x00] if ip[9] == 6 => (ip[1], IpAddr::from(*ip[12..].first_chunk::<4>()?), &ip[20..]),

@@ -5,6 +5,7 @@ mod connections;
 mod limits;
 mod links;
 mod mix;
+mod routed;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -97,6 +97,14 @@ impl Kubernetes {
             body["status"] = json!({ "conditions": [{ "type": "Ready", "status": "True" }] });
             add(&mut self.line, &mut self.api, pod, body);
         }
+
+        let routed = ObjectRef::namespaced(Kind::Service, "kube-system", crds::routed::DNS);
+        if self.api.objects.contains_key(&routed) {
+            let labels = json!({ "kubernetes.io/service-name": routed.name });
+            let body =
+                json!({ "metadata": { "labels": labels }, "endpoints": [{ "addresses": ["10.16.9.9"] }] });
+            self.create(&ObjectRef { kind: Kind::EndpointSlice, ..routed }, body);
+        }
         self.run();
     }
 

@@ -89,7 +89,7 @@ fn state(cluster: &Kubernetes, objects: &BTreeSet<ObjectRef>) -> BTreeMap<String
 
 /// With `whole`, the backup also has the cluster-scoped objects, generated ones too, and they come back last.
 #[rstest]
-fn examples_are_restored(#[values(0, 1, 2, 3)] set: usize, #[values(false, true)] whole: bool) {
+fn examples_are_restored(#[values(0, 1, 2, 3, 4)] set: usize, #[values(false, true)] whole: bool) {
     let mut cluster = Kubernetes::new();
     let own = cluster.names();
     let examples: Vec<_> = SETS[set].split_whitespace().flat_map(read).collect();

@@ -65,6 +65,12 @@ fn weir_installs_on_k3s() -> Result<()> {
 
             lab::checks::show::pass(&cluster.lab)?;
             document::run(cluster, &readme_example()?)?;
+            // The API server dials the pod, as it does for a webhook.
+            run(
+                cluster,
+                "kubectl get --raw /api/v1/namespaces/team-a/services/web:http/proxy/",
+                Some("team-a\n"),
+            )?;
             expect_to_survive_restarts(cluster)
         },
     )

@@ -9,10 +9,11 @@ use anyhow::{Result, ensure};
 use e2e::cluster::Cluster;
 use e2e::routed::{start, with_class};
 use e2e::servers::eventually;
-use e2e::settings::Values;
+use e2e::settings::{Changed, Values, set_argument};
 use e2e::workload::Namespace;
 use e2e::{apply, cluster_test};
 use lab::checks::routed::{self, CLIENTS};
+use lab::kube_proxy::{self, Mode};
 
 use crate::service_links::{closed, host, says};
 
@@ -30,6 +31,18 @@ fn labelled_namespaces_are_isolated(cluster: &Cluster) -> Result<()> {
 #[apply(cluster_test)]
 fn each_grant_opens_only_its_own_paths(cluster: &Cluster) -> Result<()> {
     e2e::routed::each_grant_opens_only_its_own_paths(cluster)
+}
+
+#[apply(cluster_test)]
+fn the_grants_hold_without_kube_proxy(cluster: &Cluster) -> Result<()> {
+    let lab = &cluster.lab;
+    let daemons = ("daemonset", "kube-ovn-cni");
+    let _replaced =
+        Changed::arguments(cluster, daemons, |list| set_argument(list, "kube-proxy-replacement", "true"))?;
+
+    let before = kube_proxy::mode(lab);
+    kube_proxy::set(lab, Mode::None)?;
+    e2e::routed::each_grant_opens_only_its_own_paths(cluster).and(kube_proxy::set(lab, before))
 }
 
 #[apply(cluster_test)]

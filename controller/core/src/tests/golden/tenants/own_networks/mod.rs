@@ -11,6 +11,7 @@ mod link_policies;
 mod links;
 mod previews;
 mod probes;
+mod routed;
 
 use rstest::rstest;
 use serde_json::{Value, json};
