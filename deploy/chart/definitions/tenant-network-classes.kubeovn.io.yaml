@@ -28,6 +28,10 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .spec.routed.cidrs
+      name: Routed
+      priority: 1
+      type: string
     name: v1
     schema:
       openAPIV3Schema:
@@ -131,6 +135,90 @@ spec:
                 x-kubernetes-validations:
                 - message: has an unknown field; the known fields are addresses, eips, networks
                   rule: 'size(dyn(self)) == (has(self.addresses) ? 1 : 0) + (has(self.eips) ? 1 : 0) + (has(self.networks) ? 1 : 0)'
+              routed:
+                description: Gives each namespace an isolated network with unique addresses, without a TenantNetwork.
+                properties:
+                  blockSize:
+                    description: The addresses in a block, a power of two; 256 by default. A namespace gets more blocks up to quota.addresses.
+                    format: int32
+                    maximum: 4096
+                    minimum: 8
+                    type: integer
+                  blockedCIDRs:
+                    description: Further destinations that natOutgoing does not reach, such as your internal networks.
+                    items:
+                      type: string
+                    maxItems: 64
+                    type: array
+                  cidrs:
+                    description: The ranges from which namespaces get their blocks. Nothing that the cluster reaches may use them.
+                    items:
+                      type: string
+                    maxItems: 64
+                    minItems: 1
+                    type: array
+                  clients:
+                    description: Who may reach the tenants' pods and Services; nobody by default.
+                    properties:
+                      cidrs:
+                        description: Other hosts that have a route to the default VPC, such as a control plane outside the nodes.
+                        items:
+                          type: string
+                        maxItems: 16
+                        type: array
+                      hostNetwork:
+                        description: All processes on the nodes' own network. That includes the API server when it calls a webhook.
+                        type: boolean
+                      namespaces:
+                        description: Namespaces, such as those of the Ingress controller and of Prometheus.
+                        items:
+                          type: string
+                        maxItems: 16
+                        type: array
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - message: has an unknown field; the known fields are cidrs, hostNetwork, namespaces
+                      rule: 'size(dyn(self)) == (has(self.cidrs) ? 1 : 0) + (has(self.hostNetwork) ? 1 : 0) + (has(self.namespaces) ? 1 : 0)'
+                  dns:
+                    description: The DNS server that all routed classes share.
+                    properties:
+                      outsideNames:
+                        description: Whether it resolves names outside the cluster for this class; true by default.
+                        type: boolean
+                      replicas:
+                        description: The number of its pods; 2 by default. The largest number of any class applies.
+                        format: int32
+                        maximum: 64
+                        minimum: 1
+                        type: integer
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - message: has an unknown field; the known fields are outsideNames, replicas
+                      rule: 'size(dyn(self)) == (has(self.outsideNames) ? 1 : 0) + (has(self.replicas) ? 1 : 0)'
+                  externalClients:
+                    description: The CIDRs from which the tenants' NodePorts and LoadBalancer addresses answer. It needs clients.hostNetwork.
+                    items:
+                      type: string
+                    maxItems: 64
+                    type: array
+                  natOutgoing:
+                    description: Lets pods open connections to hosts outside the cluster, with the address of their node.
+                    type: boolean
+                  sharedServices:
+                    description: The Services of the default network that pods may reach, each as NAMESPACE/NAME, such as default/kubernetes.
+                    items:
+                      type: string
+                    maxItems: 64
+                    type: array
+                required:
+                - cidrs
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are blockSize, blockedCIDRs, cidrs, clients, dns, externalClients, natOutgoing, sharedServices
+                  rule: 'size(dyn(self)) == (has(self.blockSize) ? 1 : 0) + (has(self.blockedCIDRs) ? 1 : 0) + (has(self.cidrs) ? 1 : 0) + (has(self.clients) ? 1 : 0) + (has(self.dns) ? 1 : 0) + (has(self.externalClients) ? 1 : 0) + (has(self.natOutgoing) ? 1 : 0) + (has(self.sharedServices) ? 1 : 0)'
               serverSocket:
                 description: The daemon's socket, if the chart's hostPaths.ovsRun is not the default.
                 type: string
@@ -244,10 +332,10 @@ spec:
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
-            - message: allowedCIDRs needs at least one CIDR
-              rule: has(self.allowedCIDRs) && size(self.allowedCIDRs) > 0
-            - message: has an unknown field; the known fields are allowDefaultNetwork, allowedCIDRs, exclusiveCIDRs, externalBandwidth, externalSubnet, namespaceSelector, quota, serverSocket, serviceLink
-              rule: 'size(dyn(self)) == (has(self.allowDefaultNetwork) ? 1 : 0) + (has(self.allowedCIDRs) ? 1 : 0) + (has(self.exclusiveCIDRs) ? 1 : 0) + (has(self.externalBandwidth) ? 1 : 0) + (has(self.externalSubnet) ? 1 : 0) + (has(self.namespaceSelector) ? 1 : 0) + (has(self.quota) ? 1 : 0) + (has(self.serverSocket) ? 1 : 0) + (has(self.serviceLink) ? 1 : 0)'
+            - message: allowedCIDRs needs at least one CIDR, unless the class is routed
+              rule: has(self.routed) || has(self.allowedCIDRs) && size(self.allowedCIDRs) > 0
+            - message: has an unknown field; the known fields are allowDefaultNetwork, allowedCIDRs, exclusiveCIDRs, externalBandwidth, externalSubnet, namespaceSelector, quota, routed, serverSocket, serviceLink
+              rule: 'size(dyn(self)) == (has(self.allowDefaultNetwork) ? 1 : 0) + (has(self.allowedCIDRs) ? 1 : 0) + (has(self.exclusiveCIDRs) ? 1 : 0) + (has(self.externalBandwidth) ? 1 : 0) + (has(self.externalSubnet) ? 1 : 0) + (has(self.namespaceSelector) ? 1 : 0) + (has(self.quota) ? 1 : 0) + (has(self.routed) ? 1 : 0) + (has(self.serverSocket) ? 1 : 0) + (has(self.serviceLink) ? 1 : 0)'
           status:
             properties:
               conditions:
