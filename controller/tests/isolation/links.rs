@@ -216,6 +216,8 @@ async fn only_shared_and_exported_services_cross_a_link() {
             grants.insert(vpc, configure(&rig, &mut mix, vpc));
             let granted: BTreeSet<Delivery> = grants.values().flatten().cloned().collect();
             rig.settled(&cluster.controller).await;
+            cluster.ovn.sync_nodes().unwrap();
+            chassis.revalidate();
             let targets = targets(&rig, &ports);
             let packets = ports
                 .iter()

@@ -132,6 +132,8 @@ async fn only_what_a_class_grants_enters_or_leaves_a_block() {
                 .flat_map(|(class, tenants)| configure(&rig, &mut mix, class, tenants))
                 .collect();
             rig.settled(&cluster.controller).await;
+            cluster.ovn.sync_nodes().unwrap();
+            chassis.revalidate();
             let targets = targets(&rig, &ports);
 
             // The second round finds the conntrack entries of the first.

@@ -127,6 +127,17 @@ impl Chassis {
         }
     }
 
+    /// Waits until the datapath's cached flows follow the OpenFlow tables. The first round may have begun before a change.
+    pub fn revalidate(&self) {
+        let directory = self.database.directory();
+        let socket = directory.join("vswitchd.ctl");
+        for _ in 0..2 {
+            self.root
+                .run("usr/bin/ovs-appctl", directory, &["-t", socket.to_str().unwrap(), "revalidator/wait"])
+                .unwrap();
+        }
+    }
+
     /// Starts to record the frames that an interface delivers.
     pub fn record(&self, interface: &str) {
         let directory = self.database.directory();
