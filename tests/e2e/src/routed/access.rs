@@ -6,11 +6,13 @@ use std::net::{IpAddr, SocketAddr};
 use anyhow::{Context, Result, ensure};
 use lab::checks::probe::{self, Source};
 use lab::checks::routed::CLIENTS;
+use lab::plan::Net;
 use serde_json::{Value, json};
 
 use super::{RANGES, Routes, create, edit, service_spec, start, with_class};
 use crate::cluster::Cluster;
 use crate::echo::{Datagrams, Place, Places, Streams};
+use crate::network::Made;
 use crate::open_connections::INTERVAL;
 use crate::servers::eventually;
 use crate::workload::Namespace;
@@ -40,6 +42,7 @@ enum Via {
     NodePort,
     /// On the node `n1`, with `externalTrafficPolicy: Local`.
     LocalNodePort,
+    LoadBalancer,
 }
 
 /// A client, how it addresses the server, the server, and what opens that. The digit of a tenant's pod is its node's.
@@ -60,6 +63,8 @@ const PATHS: &[Path] = {
         Path("n2", ClusterIp, "a1", Nodes),
         Path("out", NodePort, "a1", External),
         Path("out", LocalNodePort, "a1", External),
+        Path("out", LoadBalancer, "a1", External),
+        Path("b1", LoadBalancer, "a1", Never),
         Path("b1", Address, "a1", Never),
         Path("b1", Address, "a2", Never),
         Path("b1", ClusterIp, "a1", Never),
@@ -132,6 +137,12 @@ fn destinations(
             create(cluster, "Service", namespace, &name, spec)?;
             return probe::cluster_ips(&cluster.lab, namespace, &name);
         }
+        Via::LoadBalancer => {
+            spec["type"] = "LoadBalancer".into();
+            spec["allocateLoadBalancerNodePorts"] = false.into();
+            create(cluster, "Service", namespace, &name, spec)?;
+            return crate::load_balancer::addresses(cluster, namespace, &name);
+        }
         Via::NodePort => ("n2", "Cluster"),
         Via::LocalNodePort => ("n1", "Local"),
     };
@@ -140,6 +151,18 @@ fn destinations(
     (0..2).for_each(|index| spec["ports"][index]["nodePort"] = port.into());
     create(cluster, "Service", namespace, &name, spec)?;
     Ok(ends[node].addresses.clone())
+}
+
+fn load_balancer_pool(cluster: &Cluster) -> Result<Made<'_>> {
+    let name = "routed-nodes";
+    let mut made = Made::new(cluster);
+    let network = cluster.lab.plan.prefixes(Net::Management, 0).join(",");
+    made.subnet(name, json!({ "provider": "routed.kube-system", "cidrBlock": network }))?;
+
+    let ips = crate::exposed::ranges(cluster, 110, 111);
+    let pool = json!({ "subnet": name, "ips": ips, "loadBalancer": { "modes": ["layer2"], "namespaces": ["team-a"] } });
+    made.object("IPPool", "ippools", name, pool)?;
+    Ok(made)
 }
 
 fn settings(cluster: &Cluster, revoked: &[Grant]) -> Value {
@@ -198,6 +221,7 @@ impl Traffic {
 
 /// Takes the class's grants away one by one. Each ends its own open connections, and no others.
 pub fn each_grant_opens_only_its_own_paths(cluster: &Cluster) -> Result<()> {
+    let _pool = load_balancer_pool(cluster)?;
     with_class(cluster, || {
         let strangers = Namespace::create(cluster, "strangers")?;
         edit(cluster, settings(cluster, &[]))?;
