@@ -81,7 +81,7 @@ fn trace_explain_and_flow_records_name_the_class(cluster: &Cluster) -> Result<()
         let client = host(cluster, "team-a", "a")?;
         eventually("a record of the denied connection", || {
             closed(&client, &[(other.addresses[0], PORT).into()])?;
-            let records = e2e::databases::ko(cluster, "flows -n team-a --verdict denied")?;
+            let records = e2e::databases::ko(cluster, "flows --no-follow -n team-a --verdict denied")?;
             ensure!(records.contains("TenantNetworkClass teams"), "{records}");
             Ok(())
         })
