@@ -20,6 +20,7 @@ mod settings;
 mod signer;
 mod state;
 mod storage;
+mod verify;
 
 use std::process::ExitCode;
 
@@ -54,6 +55,8 @@ enum Command {
     Backup { database: Database },
     /// Replace the contents of a running database with the snapshot on standard input
     Restore { database: Database },
+    /// Compare the southbound database with what a new ovn-northd writes to a copy, and print the result as JSON
+    Verify,
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -64,6 +67,7 @@ async fn main() -> ExitCode {
         Command::Probe { live } => probe::check(&paths, live).await,
         Command::Backup { database } => backup::backup(&paths, database, std::io::stdout()).await,
         Command::Restore { database } => backup::restore(&paths, database, std::io::stdin()).await,
+        Command::Verify => verify::run(&paths).await,
     };
     result.map_or_else(
         |error| {

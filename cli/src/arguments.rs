@@ -8,7 +8,7 @@ use crate::commands::passthrough::{Pass, PassNode};
 use crate::commands::recipient::Controller;
 use crate::commands::{
     bundle, convert_metallb, database, diagnose, drops, explain, flows, install, manifests, migrate, perf,
-    status, tls, trace, ui, uninstall, upgrade, watch,
+    status, tls, trace, ui, uninstall, upgrade, verify, watch,
 };
 
 /// Installs Weir and inspects a running cluster.
@@ -136,7 +136,7 @@ pub(crate) enum Command {
         meanwhile. A difference gives exit status 1 and is a bug in Weir: please report the output. Restarting \
         the controller clears it."
     )]
-    Verify(Controller),
+    Verify(verify::Options),
     /// Print changes as they happen, one per line
     Watch(watch::Options),
     /// Print a shell completion script

@@ -92,7 +92,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Plan { filename, controller } => {
             commands::plan::run(&cluster, &controller, filename.as_deref())
         }
-        Command::Verify(controller) => commands::verify::run(&cluster, &controller),
+        Command::Verify(options) => commands::verify::run(&cluster, &options),
         Command::Watch(options) => commands::watch::run(&cluster, &options),
         Command::Rpc { method, controller } => commands::relay::run(&cluster, &controller, &method),
         Command::Completion { shell } => {

@@ -1,18 +1,56 @@
-//! `weir verify`: compares the controller's incremental state with a full recompute.
+//! `weir verify`: compares the incremental state of the controller or of ovn-northd with a full recompute.
 
 use std::fmt::Write as _;
 use std::process::ExitCode;
 
 use anyhow::Result;
+use clap::Args;
 use jsonrpsee::core::client::ClientT;
 use jsonrpsee::rpc_params;
 use serde_json::Value;
 
 use super::recipient::Controller;
 use crate::cluster::Cluster;
+use crate::cluster::database::SOUTHBOUND;
 use crate::util::json::items;
 
-pub(crate) fn run(cluster: &Cluster, options: &Controller) -> Result<ExitCode> {
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Check ovn-northd instead, on copies of OVN's databases; nothing pauses
+    #[arg(long, conflicts_with = "socket")]
+    northd: bool,
+    #[command(flatten)]
+    controller: Controller,
+}
+
+pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
+    if !options.northd {
+        return verify_controller(cluster, &options.controller);
+    }
+
+    let output = cluster.run_in(&SOUTHBOUND.leader(cluster)?, &["weir-central", "verify"], b"")?;
+    let answer: Value = serde_json::from_slice(&output)?;
+    options.controller.format.print(&answer, || northd_verified(&answer))?;
+    Ok(if answer["differences"] == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn northd_verified(answer: &Value) -> String {
+    let rows = &answer["rows"];
+    let seconds = answer["seconds"].as_f64().unwrap_or_default();
+    if answer["differences"] == 0 {
+        return format!("{rows} southbound rows recomputed in {seconds:.2} s, no difference\n");
+    }
+
+    let first = Vec::from_iter(items(&answer["first"]).filter_map(Value::as_str));
+    format!(
+        "{} differences in {rows} southbound rows: ovn-northd is stuck or has a bug. Please report the lines below; \
+         restarting ovn-central clears it.\n{}\n",
+        answer["differences"],
+        first.join("\n")
+    )
+}
+
+fn verify_controller(cluster: &Cluster, options: &Controller) -> Result<ExitCode> {
     options.recipient().run(cluster, &["verify"], async |client| {
         let answer: Value = client.request("verify", rpc_params![]).await?;
         options.format.print(&answer, || verified(&answer))?;

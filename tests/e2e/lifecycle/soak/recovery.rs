@@ -32,6 +32,7 @@ pub(super) fn wait(cluster: &Cluster, features: &[Feature]) -> Result<()> {
     })?;
     cluster.settle_flows()?;
     ko(cluster, "verify")?;
+    ko(cluster, "verify --northd")?;
     expect_unique_addresses(cluster)
 }
 

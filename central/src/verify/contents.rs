@@ -1,0 +1,117 @@
+//! What a southbound database means, without the choices that northd is free to make, such as its datapath groups.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use crate::process::output;
+use crate::settings::{Database, Paths};
+use crate::storage::tool;
+
+const GROUPS: &str = "Logical_DP_Group";
+/// Their rows have sequence numbers, or expire.
+const IGNORED_TABLES: [&str; 3] = ["SB_Global", "MAC_Binding", "FDB"];
+/// Their elements are compared one by one, so that a stale one is found while others change.
+const MEMBER_COLUMNS: [&str; 8] = [
+    "addresses",
+    "ports",
+    "datapaths",
+    "datapath_group",
+    "ls_datapath_group",
+    "lr_datapath_group",
+    "logical_datapath",
+    "logical_dp_group",
+];
+
+/// The tables to compare.
+pub(super) async fn tables(paths: &Paths) -> Result<Vec<String>> {
+    let text =
+        output("ovsdb-client", &["get-schema", &paths.socket(Database::Sb), Database::Sb.name()]).await?;
+    let schema: Value = serde_json::from_str(&text)?;
+    let names = schema["tables"].as_object().context("invalid schema")?.keys();
+    Ok(names.filter(|name| !IGNORED_TABLES.contains(&name.as_str())).cloned().collect())
+}
+
+#[derive(Deserialize)]
+struct Table {
+    rows: Vec<Row>,
+}
+
+#[derive(Deserialize)]
+#[serde(from = "Map<String, Value>")]
+struct Row {
+    uuid: String,
+    members: Vec<String>,
+    other_columns: String,
+}
+
+impl From<Map<String, Value>> for Row {
+    fn from(mut columns: Map<String, Value>) -> Self {
+        let uuid = columns.remove("_uuid").iter().flat_map(elements).collect();
+        let values = MEMBER_COLUMNS.iter().filter_map(|name| columns.remove(*name));
+        let members = values.flat_map(|value| elements(&value)).collect();
+
+        columns.remove("_version");
+        // A logical flow names the first of the northbound rows that caused it.
+        if columns.contains_key("pipeline") {
+            columns.remove("external_ids");
+        }
+        columns.retain(|_, value| !value[1].as_array().is_some_and(Vec::is_empty));
+        columns.sort_keys();
+        Self { uuid, members, other_columns: Value::Object(columns).to_string() }
+    }
+}
+
+/// The atoms of a value in OVSDB's notation.
+fn elements(value: &Value) -> Vec<String> {
+    match (value[0].as_str(), &value[1]) {
+        (Some("set"), Value::Array(atoms)) => atoms.iter().flat_map(elements).collect(),
+        (Some("uuid"), uuid) => elements(uuid),
+        _ => vec![value.as_str().map_or_else(|| value.to_string(), str::to_owned)],
+    }
+}
+
+/// The members of each row, by its table and its other columns.
+pub(super) struct Contents(BTreeMap<String, BTreeSet<String>>);
+
+impl Contents {
+    pub(super) async fn read(file: &str, names: &[String]) -> Result<Self> {
+        let selects = names.iter().map(|table| json!({"op": "select", "table": table, "where": []}));
+        let query: Value = [json!(Database::Sb.name())].into_iter().chain(selects).collect();
+        let tables: Vec<Table> = serde_json::from_str(&tool(&["query", file, &query.to_string()]).await?)?;
+        let mut tables = BTreeMap::from_iter(names.iter().map(String::as_str).zip(tables));
+
+        let groups = tables.remove(GROUPS).into_iter().flat_map(|table| table.rows);
+        let groups = BTreeMap::from_iter(groups.map(|group| (group.uuid, group.members)));
+        let expand = |member: String| groups.get(&member).cloned().unwrap_or_else(|| vec![member]);
+
+        let mut rows = BTreeMap::<_, BTreeSet<_>>::new();
+        for (name, table) in tables {
+            for row in table.rows {
+                let members = rows.entry(format!("{name} {}", row.other_columns)).or_default();
+                members.extend(row.members.into_iter().flat_map(expand));
+            }
+        }
+        Ok(Self(rows))
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// One line for each row or member that is stale or missing.
+    pub(super) fn differences(&self, recomputed: &Self) -> BTreeSet<String> {
+        let stale = self.without(recomputed).map(|line| format!("stale: {line}"));
+        let missing = recomputed.without(self).map(|line| format!("missing: {line}"));
+        stale.chain(missing).collect()
+    }
+
+    fn without(&self, other: &Self) -> impl Iterator<Item = String> {
+        self.0.iter().flat_map(|(row, members)| match other.0.get(row) {
+            Some(others) => members.difference(others).map(|member| format!("{member} in {row}")).collect(),
+            None => vec![row.clone()],
+        })
+    }
+}
