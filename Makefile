@@ -305,7 +305,7 @@ bench-gateway: $(LAB) tools ## Time and memory of the gateway agent with 100 and
 bench-ovsdb: $(LAB) tools ## Compare the OVSDB client with ovn-nbctl and Python; see docs/design/ovsdb.md
 	@scripts/bench-ovsdb.sh
 
-soak: soak-cluster soak-ovsdb soak-cni soak-controller soak-isolation soak-e2e shim-arm64 ## All long-running tests, and the arm64 build
+soak: soak-cluster soak-ovsdb soak-cni soak-controller soak-isolation soak-northd soak-e2e shim-arm64 ## All long-running tests, and the arm64 build
 
 soak-cluster: $(SOAKS) ## Random changes and faults on three nodes with every feature on (WEIR_SOAK_SEEDS="1 2 3 4 5")
 
@@ -337,6 +337,10 @@ soak-isolation: export WEIR_ISOLATION_SEEDS ?= 300
 soak-isolation: export WEIR_ISOLATION_FIRST ?= $(shell date +%s)
 soak-isolation: $(LAB) tools ## Tenant isolation on random mixes of features (WEIR_ISOLATION_SEEDS=300, from WEIR_ISOLATION_FIRST)
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test --workspace --test integration -- isolation::a_restricted_tenant isolation::connections isolation::routed
+
+soak-northd: export WEIR_NORTHD_SEEDS ?= 200
+soak-northd: $(LAB) tools ## ovn-northd's incremental results against a recompute (WEIR_NORTHD_SEEDS=200, from WEIR_NORTHD_FIRST)
+	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test --workspace --test integration -- recompute::
 
 # Needs a nightly toolchain and a C++ compiler.
 fuzz: export FUZZ_SECONDS ?= 3600

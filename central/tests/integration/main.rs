@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod harness;
+mod recompute;
 
 use std::fs;
 
