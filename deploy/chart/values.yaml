@@ -31,6 +31,8 @@ ovn:
   # Raft election timer in milliseconds.
   electionTimer: 3000
   northdThreads: 1
+  # Let the image's ovn-northd skip the address sets, port groups and ACLs that a change does not affect.
+  northdShortcuts: true
   # Namespaces whose pods may connect to the databases, such as OpenStack's. Those pods control the whole network.
   clientNamespaces: []
   # Relays of the southbound database on each member, up to 8. They serve the nodes, on ports 6649 and up.

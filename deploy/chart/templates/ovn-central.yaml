@@ -168,6 +168,7 @@ spec:
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: ENABLE_SSL, value: {{ quote .Values.tls.enabled }}}
             - {name: OVN_NORTHD_N_THREADS, value: {{ quote .Values.ovn.northdThreads }}}
+            - {name: OVN_NORTHD_SHORTCUTS, value: {{ quote .Values.ovn.northdShortcuts }}}
             - {name: OVN_ELECTION_TIMER, value: {{ quote .Values.ovn.electionTimer }}}
             {{- if .Values.ovn.alwaysRaft }}
             {{- if $single }}{{ fail "ovn.alwaysRaft does not work with ovn.volume or ovn.external" }}{{ end }}
