@@ -238,7 +238,7 @@ conformance: $(LAB) tools ## Outside suites (SUITE=network, netpol, services, af
 	@for suite in $(SUITE); do \
 	  echo "== end-to-end tests, $$suite"; scripts/e2e.sh $(LAB) $(E2E_LAB)-$$suite $$suite || exit 1; done
 
-bench: bench-controller bench-rows bench-data-plane bench-dpdk bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb ## All benchmarks; rewrites the tables and plots of docs/reference/performance.md
+bench: bench-controller bench-rows bench-northd bench-data-plane bench-dpdk bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb ## All benchmarks; rewrites the tables and plots of docs/reference/performance.md
 
 bench-programs: $(LAB) tools
 	@scripts/bootstrap.sh bench
@@ -252,6 +252,9 @@ bench-controller: bench-programs ## A controller beside a null writer, on a real
 
 bench-rows: bench-programs ## What Weir's rows cost OVN in large clusters, beside those of the controller at the path BASELINE
 	@$(RIG) scripts/figures.sh rows target/release/controller-bench rows $(if $(BASELINE),--baseline=$(BASELINE)) -- $(BENCH_COMMAND)
+
+bench-northd: bench-programs ## ovn-northd's CPU time for one change, with and without its shortcuts
+	@$(RIG) scripts/figures.sh northd target/release/controller-bench rows --shapes=northd -- $(BENCH_COMMAND)
 
 bench-data-plane: export WEIR_LAB_PROFILE ?= release
 bench-data-plane: $(LAB) tools ## Throughput, requests and connections on kernel nodes, beside plain routing and plain OVS

@@ -53,7 +53,7 @@ impl Ovn {
             Northbound::Standalone(Server::northbound()?)
         };
         let southbound = Server::start_at(&root.file("usr/share/ovn/ovn-sb.ovsschema")?, Place::loopback()?)?;
-        let northd = start_northd(&northbound, &southbound, true)?;
+        let northd = start_northd(&northbound, &southbound, Northd::Default)?;
 
         add_chassis(&southbound, 0..objects::NODES)?;
 
@@ -80,9 +80,9 @@ impl Ovn {
     }
 
     /// Restarts northd, and waits until it has caught up.
-    pub(crate) fn restart_northd(&mut self, jemalloc: bool) -> Result<()> {
+    pub(crate) fn restart_northd(&mut self, variant: Northd) -> Result<()> {
         self.stop_northd();
-        self.northd = start_northd(&self.northbound, &self.southbound, jemalloc)?;
+        self.northd = start_northd(&self.northbound, &self.southbound, variant)?;
         self.sync()
     }
 
@@ -134,12 +134,23 @@ impl Ovn {
 }
 
 /// The image runs it with jemalloc.
-fn start_northd(northbound: &Northbound, southbound: &Server, jemalloc: bool) -> Result<Running> {
+/// How northd runs.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Northd {
+    Default,
+    /// As in the image of release ea14a21f.
+    WithoutShortcuts,
+    /// As in earlier images, which also lack jemalloc.
+    Stock,
+}
+
+fn start_northd(northbound: &Northbound, southbound: &Server, variant: Northd) -> Result<Running> {
     let folder = southbound.directory();
     let mut northd = southbound.root().command("usr/bin/ovn-northd", folder)?;
     northd.arg(format!("--ovnnb-db={}", northbound.address()));
     northd.arg(format!("--ovnsb-db=unix:{}", southbound.socket().display()));
-    northd.envs(jemalloc.then_some(("LD_PRELOAD", "libjemalloc.so.2")));
+    northd.env("OVN_NORTHD_SHORTCUTS", (variant == Northd::Default).to_string());
+    northd.envs((variant != Northd::Stock).then_some(("LD_PRELOAD", "libjemalloc.so.2")));
     Running::start(&mut northd, &folder.join("northd.log"))
 }
 

@@ -15,6 +15,7 @@ use crate::chassis::Chassis;
 use crate::nodes::add_nodes;
 use crate::objects::{self, Manifest, Pod};
 use crate::observer::Mark;
+use crate::ovn::Northd;
 use crate::rig::{self, Rig};
 use crate::usage::Components;
 
@@ -99,6 +100,18 @@ pub(super) fn run(contenders: &[Contender], figures: &mut Figures) -> Result<()>
     .map(drop)
 }
 
+pub(super) fn compare_northds(contender: &Contender, figures: &mut Figures) -> Result<()> {
+    rig::run(&contender.program, APPS, false, async |rig| {
+        let addresses = grow(rig).await?;
+        contender.take_over(rig).await?;
+        measure(rig, &addresses, PODS, figures).await?;
+
+        rig.ovn.restart_northd(Northd::WithoutShortcuts)?;
+        measure(rig, &addresses, PODS + SAMPLES, figures).await
+    })
+    .map(drop)
+}
+
 async fn grow(rig: &mut Rig) -> Result<Addresses> {
     rig.observer.watch_southbound(rig.ovn.southbound.endpoint());
     add_nodes(rig, objects::NODES..NODES).await?;
@@ -149,6 +162,14 @@ async fn measure(rig: &Rig, addresses: &Addresses, first_pod: usize, figures: &m
         }
         figures.add(&format!("200 nodes: northd's ms for an endpoint of a {kind} Service"), median(times));
     }
+
+    let mut times = Vec::new();
+    for number in first_pod..first_pod + SAMPLES {
+        let (path, mut policy) = objects::policy(number % APPS);
+        policy["metadata"]["name"] = format!("extra-{number}").into();
+        times.push(northd_ms("POST", (path, policy)).await?);
+    }
+    figures.add("200 nodes: northd's ms for a policy", median(times));
     Ok(())
 }
 

@@ -6,6 +6,7 @@ mod tunnels;
 
 use anyhow::Result;
 
+use crate::ovn::Northd;
 use crate::report::number;
 use crate::rig::{Program, Rig};
 
@@ -21,11 +22,12 @@ pub enum Shape {
     External,
     /// A node with 999 tunnels
     Tunnels,
+    /// The cluster of 200 nodes, with a northd without its shortcuts as the baseline
+    Northd,
 }
 
 struct Contender {
     program: Program,
-    /// Its image has no jemalloc.
     is_baseline: bool,
 }
 
@@ -42,7 +44,7 @@ impl Contender {
             rig.wait_idle().await?;
             rig.wait_idle().await?;
         }
-        rig.ovn.restart_northd(!self.is_baseline)?;
+        rig.ovn.restart_northd(if self.is_baseline { Northd::Stock } else { Northd::Default })?;
         rig.settle().await.map(drop)
     }
 }
@@ -86,6 +88,7 @@ pub fn run(command: Vec<String>, baseline: Option<String>, shapes: &[Shape]) -> 
         let mut figures = Figures::default();
         match shape {
             Shape::Cluster => cluster::run(&contenders, &mut figures)?,
+            Shape::Northd => cluster::compare_northds(&contenders[0], &mut figures)?,
             Shape::Tenants => tenants::isolated(&contenders, &mut figures)?,
             Shape::External => tenants::external(&contenders, &mut figures)?,
             Shape::Tunnels => tunnels::run(&contenders[0].program, &mut figures)?,
