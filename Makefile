@@ -55,7 +55,7 @@ export CARGO_TERM_COLOR ?= never
 export RUST_LIB_BACKTRACE ?= 0
 
 .PHONY: $(DISTRIBUTIONS) $(LIFECYCLE) $(SOAKS) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-sriov bench-dpdk test-datapath test-traffic test-ipvs test-ipsec test-evpn test-kubeadm test-cilium build prepare basic-tools e2e-main ci lint-compiled lint-sources lint-tools check-unit doctests site list-parts qualify advisories
-.PHONY: bench-programs release image image-dpdk help kind kind-down lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-rows bench-data-plane bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-cluster soak-e2e soak-isolation fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
+.PHONY: bench-programs release image image-dpdk help kind kind-down lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-rows bench-northd bench-data-plane bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-cluster soak-e2e soak-isolation soak-northd fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 20
