@@ -38,6 +38,7 @@ const TEMPLATES: &[(&str, &str)] = templates![
     "ovn-central.yaml",
     "ovn-ic-server.yaml",
     "ovs-ovn.yaml",
+    "routed-dns.yaml",
     "speaker.yaml",
     "tenant-dns.yaml",
     "tenant-roles.yaml",
