@@ -172,6 +172,12 @@ impl Reader<'_> {
             if let (true, Some(name)) = (item.has_attribute("[macro_export]"), words.last()) {
                 self.add("macro", name, Shape::Open);
             }
+            // This macro of `crds::spec` adds `#[non_exhaustive]` to its structs.
+            if words == ["fields"] {
+                let mut inner = Reader { file: self.file, found: Declarations::new() };
+                inner.items(item.body(), scope);
+                return self.found.extend(inner.found.into_keys().map(|line| (line, Shape::Open)));
+            }
             return self.items(item.body(), scope);
         };
 
