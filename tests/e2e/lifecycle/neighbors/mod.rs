@@ -38,13 +38,14 @@ fn a_tenant_at_its_limits() -> Result<()> {
 
 fn measure(cluster: &Cluster) -> Result<()> {
     let phase = Duration::from_secs(number("NEIGHBORS_SECONDS", 50)?.try_into()?);
+    let samples = number("NEIGHBORS_SAMPLES", 200)?;
     let restarts = cluster.restarts()?;
     let _class = Manifest::apply(cluster, &format!("---\n{CLASS}"))?;
     let mut quiet = Quiet::start(cluster)?;
-    let alone = quiet.measure(phase)?;
+    let alone = quiet.measure(phase, samples)?;
     let noisy = Noisy::start(cluster)?;
-    let (control, _) = noisy.during(true, phase, || quiet.measure(phase))?;
-    let (disturbed, activity) = noisy.during(false, phase, || quiet.measure(2 * phase))?;
+    let (control, _) = noisy.during(true, phase, || quiet.measure(phase, 0))?;
+    let (disturbed, activity) = noisy.during(false, phase, || quiet.measure(2 * phase, samples))?;
 
     println!("\n| change | neighbor | samples | p50 s | p99 s | p99 / quiet |\n|---|---|---|---|---|---|");
     for (index, change) in CHANGES.iter().enumerate() {

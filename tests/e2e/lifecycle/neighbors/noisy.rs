@@ -157,6 +157,7 @@ impl<'a> Noisy<'a> {
             if began.elapsed() >= turn {
                 began = Instant::now();
                 index = (index + 1) % self.loads.len();
+                lab::progress::say(format!("the load is {:?}", self.loads[index].0));
             }
             let (load, size) = self.loads[index];
             let manifest = self.manifest(load, size, counts[index]);

@@ -18,6 +18,8 @@ use super::{apply, delete, object, path, tenant};
 
 pub(super) const CHANGES: [&str; 3] =
     ["Pod created until Ready", "Policy edited until it admits", "Endpoint replaced until it answers"];
+/// Slower changes are logged, to show which load has delayed them.
+const SLOW_MS: [u128; 3] = [2500, 400, 400];
 const NAME: &str = "quiet";
 const PORTS: [u16; 2] = [7000, 7001];
 const BACKENDS: [&str; 2] = ["left", "right"];
@@ -49,13 +51,17 @@ impl<'a> Quiet<'a> {
         Ok(quiet)
     }
 
-    /// The times of each of [`CHANGES`].
-    pub(super) fn measure(&mut self, length: Duration) -> Result<[Times; 3]> {
+    /// The times of each of [`CHANGES`], for at least this long and this many samples.
+    pub(super) fn measure(&mut self, length: Duration, samples: usize) -> Result<[Times; 3]> {
         let began = Instant::now();
         let mut rounds = Vec::new();
-        while began.elapsed() < length {
+        while began.elapsed() < length || rounds.len() < samples {
             self.round += 1;
-            rounds.push([self.start_pod()?, self.edit_policy()?, self.move_service()?]);
+            let times = [self.start_pod()?, self.edit_policy()?, self.move_service()?];
+            if times.iter().zip(SLOW_MS).any(|(time, slow)| time.as_millis() > slow) {
+                lab::progress::say(format!("a slow round: {times:.2?}"));
+            }
+            rounds.push(times);
         }
         Ok([0, 1, 2].map(|change| Times::new(rounds.iter().map(|round| round[change]).collect())))
     }
