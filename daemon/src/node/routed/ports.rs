@@ -23,6 +23,10 @@ const COOKIE: u64 = 0x7765_6972 << 32;
 /// Above those of ovn-controller and of `shared_meters`.
 const FIRST_METER: usize = 60_000;
 
+/// A group that recirculates the packet, and so ends the datapath's list of actions. ovs-vswitchd 3.5.0 loops forever
+/// if it must execute a list itself, as for an ARP reply, and that list has a clone after a meter.
+const RECIRCULATE: u32 = 0x7765_6972;
+
 /// The ICMPv6 types of multicast listeners and router discovery. A VM would follow a neighbor's advertisement.
 const DROPPED: [u8; 6] = [130, 131, 132, 133, 134, 143];
 
@@ -30,12 +34,18 @@ const DROPPED: [u8; 6] = [130, 131, 132, 133, 134, 143];
 struct Limit {
     packets_per_second: u32,
     matches: &'static [&'static str],
+    /// OVN's flows begin with conntrack, which recirculates too.
+    is_tracked: bool,
 }
 
 const LIMITS: [Limit; 3] = [
-    Limit { packets_per_second: 500, matches: &["arp"] },
-    Limit { packets_per_second: 250, matches: &["icmp6,icmpv6_type=135", "icmp6,icmpv6_type=136"] },
-    Limit { packets_per_second: 2000, matches: &["udp,udp_dst=53", "udp6,udp_dst=53"] },
+    Limit { packets_per_second: 500, matches: &["arp"], is_tracked: false },
+    Limit {
+        packets_per_second: 250,
+        matches: &["icmp6,icmpv6_type=135", "icmp6,icmpv6_type=136"],
+        is_tracked: false,
+    },
+    Limit { packets_per_second: 2000, matches: &["udp,udp_dst=53", "udp6,udp_dst=53"], is_tracked: true },
 ];
 
 /// The OpenFlow ports of each namespace.
@@ -123,6 +133,15 @@ async fn write(folder: &Path, ports: &Ports) -> Result<()> {
         }
     }
 
+    if !flows.is_empty()
+        && !ofctl(folder, "dump-groups", &RECIRCULATE.to_string(), None).await?.contains("group_id=")
+    {
+        let group = format!(
+            "group_id={RECIRCULATE},type=select,selection_method=dp_hash,bucket=actions=resubmit(,0)"
+        );
+        ofctl(folder, "add-group", &group, None).await?;
+    }
+
     let added = flows.iter().map(|flow| format!("add table=0,priority=60000,{cookie},{flow}\n"));
     let deleted = former.iter().map(|cookie| format!("delete table=0,{cookie}/-1\n"));
     ofctl(folder, "add-flows", "-", Some(&added.chain(deleted).collect::<String>())).await?;
@@ -137,7 +156,9 @@ fn flows(ports: &Ports) -> Vec<String> {
 
             // reg14 marks a packet as counted. OVN's first flow overwrites it with the logical port.
             for (meter, limit) in (first_meter..).zip(&LIMITS) {
-                let actions = format!("meter:{meter},set_field:1->reg14,resubmit(,0)");
+                let next =
+                    if limit.is_tracked { "resubmit(,0)".into() } else { format!("group:{RECIRCULATE}") };
+                let actions = format!("meter:{meter},set_field:1->reg14,{next}");
                 flows.extend(
                     limit.matches.iter().map(|it| format!("in_port={port},reg14=0,{it},actions={actions}")),
                 );
