@@ -1,4 +1,6 @@
 //! Routed tenants, edits under open connections, the probe proxy, and packets of any size.
+//!
+//! With `WEIR_E2E_LAB`, it uses that lab. `WEIR_CHECK` selects the checks whose names contain it.
 
 use anyhow::{Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
@@ -19,6 +21,7 @@ fn open_connections(cluster: &Cluster) -> Result<()> {
         // Each path is closed once and opened once, while the rule's other port stays open.
         for index in [0, 1] {
             stage.edit(Default::default())?;
+            stage.expect_rules()?;
             let lossy =
                 stage.edit(stage.paths().filter(|path| path.port == path.kind.ports()[index]).collect())?;
             ensure!(lossy.is_empty(), "allowed datagrams were lost on {lossy:#?}");
@@ -58,7 +61,11 @@ fn revoked_access_ends_and_allowed_traffic_survives() -> Result<()> {
         ("packets of any size", e2e::full_size::every_path_carries_packets_of_any_size),
     ];
 
-    with_lab(super::LAB, super::create, |cluster| {
+    let selected = std::env::var("WEIR_CHECK").unwrap_or_default();
+    let checks = Vec::from_iter(checks.into_iter().filter(|(name, _)| name.contains(&selected)));
+    ensure!(!checks.is_empty(), "no check matches {selected:?}");
+
+    let run = |cluster: &Cluster| {
         // The kubelet's probes would keep the guests busy.
         cluster.kubectl(&["-n", SYSTEM, "scale", "deployment/coredns", "--replicas=0"])?;
 
@@ -72,5 +79,9 @@ fn revoked_access_ends_and_allowed_traffic_survives() -> Result<()> {
         }
         ensure!(failed.is_empty(), "failed: {failed:?}");
         Ok(())
-    })
+    };
+    match std::env::var_os("WEIR_E2E_LAB") {
+        Some(_) => run(&Cluster::open()?),
+        None => with_lab(super::LAB, super::create, run),
+    }
 }
