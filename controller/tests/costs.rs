@@ -143,9 +143,8 @@ async fn a_nodes_flows_grow_linearly_with_pods_and_subnets() {
     assert!(counts[4] - counts[3] <= (counts[1] - counts[0]) * 21 / 20, "{counts:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn routers_follow_the_upstream_gateway_without_learning_each_other() {
-    const TENANTS: usize = 6;
+/// The gateway node `n0`, and the Subnet `wan` on the physical network `wire`.
+pub(crate) async fn with_external_network() -> Rig {
     let rig = Rig::new().await;
     rig.node("n0", "192.0.2.1");
     rig.api.patch(
@@ -155,6 +154,13 @@ async fn routers_follow_the_upstream_gateway_without_learning_each_other() {
     add(&rig, "ProviderNetwork", "wire", json!({ "defaultInterface": "eth1" }));
     add(&rig, "Vlan", "flat", json!({ "id": 0, "provider": "wire" }));
     add(&rig, "Subnet", "wan", json!({ "cidrBlock": "172.18.0.0/24", "vlan": "flat" }));
+    rig
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn routers_follow_the_upstream_gateway_without_learning_each_other() {
+    const TENANTS: usize = 6;
+    let rig = with_external_network().await;
     (0..TENANTS).for_each(|tenant| {
         add(&rig, "Vpc", &format!("t{tenant}"), json!({ "extraExternalSubnets": ["wan"] }))
     });

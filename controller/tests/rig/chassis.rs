@@ -127,6 +127,16 @@ impl Chassis {
         }
     }
 
+    /// Lets ovs-vswitchd execute a packet from the port `wire` as it does an upcall of the kernel's datapath.
+    pub fn execute(&self, flow: &str) {
+        let directory = self.database.directory();
+        let ofctl = |arguments: &[&str]| self.root.run("usr/bin/ovs-ofctl", directory, arguments).unwrap();
+
+        let frame = ofctl(&["compose-packet", "--bare", flow]);
+        let packet = format!("in_port=wire packet={} actions=normal", frame.trim());
+        ofctl(&["--timeout=30", "packet-out", "br-wire", &packet]);
+    }
+
     /// Waits until the datapath's cached flows follow the OpenFlow tables. The first round may have begun before a change.
     pub fn revalidate(&self) {
         let directory = self.database.directory();

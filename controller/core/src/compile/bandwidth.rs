@@ -54,6 +54,10 @@ fn limit(
     row(switch, (direction, priority), matching)
         .whole("bandwidth", Value::Map(bandwidth.into_iter().collect()))
         .add(facts);
+
+    // The datapath cannot rewrite an ICMP type, so ovs-vswitchd executes the actions for a router's answers itself.
+    // Release 3.5.0 then loops forever if nested actions follow a meter. A row without an effect exempts ICMP.
+    row(switch, (direction, priority + 1), &format!("({matching}) && icmp")).add(facts);
 }
 
 /// A QoS row of a switch, still without an effect.

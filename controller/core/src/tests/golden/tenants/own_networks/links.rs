@@ -285,7 +285,14 @@ fn limits_follow_the_class_and_the_eip() {
     change(&mut bench, &eip, json!({ "bandwidth": { "egress": 5 } }));
     assert_eq!(
         columns(&bench, "QoS", &["direction", "priority"]),
-        ["from-lport 2000", "to-lport 1000", "to-lport 2000"]
+        [
+            "from-lport 2000",
+            "from-lport 2001",
+            "to-lport 1000",
+            "to-lport 1001",
+            "to-lport 2000",
+            "to-lport 2001"
+        ]
     );
     assert_quiet(&mut bench);
     change(&mut bench, &class(), json!({ "externalBandwidth": null }));
