@@ -90,6 +90,11 @@ impl Contents {
         let mut rows = BTreeMap::<_, BTreeSet<_>>::new();
         for (name, table) in tables {
             for row in table.rows {
+                // A switch keeps its flood group after its last port is deleted. Empty, it has no effect.
+                if name == "Multicast_Group" && row.members.is_empty() {
+                    continue;
+                }
+
                 let members = rows.entry(format!("{name} {}", row.other_columns)).or_default();
                 members.extend(row.members.into_iter().flat_map(expand));
             }
