@@ -44,11 +44,6 @@ pub(super) const ALL: [Fault; 10] = [
 ];
 
 impl Fault {
-    /// The userspace datapath then loses its conntrack table.
-    pub(super) fn restarts_the_switch(self) -> bool {
-        matches!(self, Self::Kill("ovs-vswitchd") | Self::DeletePods(_) | Self::Upgrade)
-    }
-
     pub(super) fn inject(
         self,
         cluster: &Cluster,

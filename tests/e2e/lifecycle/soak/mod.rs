@@ -109,15 +109,10 @@ impl<'a> Soak<'a> {
                         stage.close();
                     }
                     // A fault may end allowed connections, but must not readmit forbidden ones.
-                    let work = || {
+                    stage.hold_during(|| {
                         fault.inject(self.cluster, &node, || changes.make(CHANGES))?;
                         self.recover()
-                    };
-                    if fault.restarts_the_switch() {
-                        stage.hold_without_conntrack(work)?;
-                    } else {
-                        stage.hold_during(work)?;
-                    }
+                    })?;
                     stage.reopen()
                 });
                 crashes.expect_none().and(denied.expect_none_arrived()).and(outcome)?;

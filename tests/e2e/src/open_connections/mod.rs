@@ -167,17 +167,6 @@ impl Stage<'_> {
         Ok(&lossy - &self.closed)
     }
 
-    /// Like [`Self::hold_during`], for work that empties conntrack. Only UDP must stay cut: if a server retransmits first,
-    /// its TCP connection counts as one in the opposite direction, which the rules may allow.
-    pub fn hold_without_conntrack(&mut self, work: impl FnOnce() -> Result<()> + Send) -> Result<()> {
-        self.send_during(work)?;
-        for (path, Streams { udp, .. }) in self.streams.iter().filter(|(path, _)| self.closed.contains(path))
-        {
-            ensure!(udp.arrived == 0, "{path:?} leaked: UDP {udp:?}");
-        }
-        Ok(())
-    }
-
     /// Returns all paths that lost a datagram.
     fn send_during(&mut self, work: impl FnOnce() -> Result<()> + Send) -> Result<BTreeSet<Path>> {
         self.streams.iter_mut().for_each(|(_, streams)| streams.reset_counts());
