@@ -10,7 +10,8 @@ use std::os::unix::net::UnixStream;
 use std::process::Stdio;
 
 use anyhow::{Context, Result, bail, ensure};
-use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tokio::process::Command;
 
@@ -71,19 +72,30 @@ pub(crate) async fn restore(paths: &Paths, database: Database, mut from: impl Re
     Ok(())
 }
 
-async fn dump(file: &str, database: Database, tables: &[&String]) -> Result<Vec<Rows>> {
+/// All rows of each of these tables in a database file.
+pub(crate) async fn select_all<Row: DeserializeOwned>(
+    file: &str,
+    database: Database,
+    tables: &[impl Serialize],
+) -> Result<Vec<Vec<Row>>> {
     #[derive(Deserialize)]
-    struct Selected {
-        rows: Vec<Map<String, Value>>,
+    struct Selected<Row> {
+        rows: Vec<Row>,
     }
     let selects = tables.iter().map(|table| json!({"op": "select", "table": table, "where": []}));
     let query: Value = [json!(database.name())].into_iter().chain(selects).collect();
-    let selected: Vec<Selected> = serde_json::from_str(&tool(&["query", file, &query.to_string()]).await?)?;
+    let selected: Vec<Selected<Row>> =
+        serde_json::from_str(&tool(&["query", file, &query.to_string()]).await?)?;
+    Ok(selected.into_iter().map(|table| table.rows).collect())
+}
+
+async fn dump(file: &str, database: Database, tables: &[&String]) -> Result<Vec<Rows>> {
+    let selected = select_all(file, database, tables).await?;
     let by_uuid = |mut row: Map<String, Value>| {
         row.remove("_version");
         Some((row.remove("_uuid")?[1].as_str()?.to_owned(), row))
     };
-    Ok(selected.into_iter().map(|table| table.rows.into_iter().filter_map(by_uuid).collect()).collect())
+    Ok(selected.into_iter().map(|rows| rows.into_iter().filter_map(by_uuid).collect()).collect())
 }
 
 /// The global row keeps its UUID, its sequence numbers and the token that lets the leading controller write.

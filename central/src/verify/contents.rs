@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result};
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
+use crate::backup::select_all;
 use crate::process::output;
 use crate::settings::{Database, Paths};
-use crate::storage::tool;
 
 const GROUPS: &str = "Logical_DP_Group";
 /// Their rows have sequence numbers, or expire.
@@ -32,11 +32,6 @@ pub(super) async fn tables(paths: &Paths) -> Result<Vec<String>> {
     let schema: Value = serde_json::from_str(&text)?;
     let names = schema["tables"].as_object().context("invalid schema")?.keys();
     Ok(names.filter(|name| !IGNORED_TABLES.contains(&name.as_str())).cloned().collect())
-}
-
-#[derive(Deserialize)]
-struct Table {
-    rows: Vec<Row>,
 }
 
 #[derive(Deserialize)]
@@ -78,18 +73,16 @@ pub(super) struct Contents(BTreeMap<String, BTreeSet<String>>);
 
 impl Contents {
     pub(super) async fn read(file: &str, names: &[String]) -> Result<Self> {
-        let selects = names.iter().map(|table| json!({"op": "select", "table": table, "where": []}));
-        let query: Value = [json!(Database::Sb.name())].into_iter().chain(selects).collect();
-        let tables: Vec<Table> = serde_json::from_str(&tool(&["query", file, &query.to_string()]).await?)?;
+        let tables = select_all::<Row>(file, Database::Sb, names).await?;
         let mut tables = BTreeMap::from_iter(names.iter().map(String::as_str).zip(tables));
 
-        let groups = tables.remove(GROUPS).into_iter().flat_map(|table| table.rows);
+        let groups = tables.remove(GROUPS).into_iter().flatten();
         let groups = BTreeMap::from_iter(groups.map(|group| (group.uuid, group.members)));
         let expand = |member: String| groups.get(&member).cloned().unwrap_or_else(|| vec![member]);
 
         let mut rows = BTreeMap::<_, BTreeSet<_>>::new();
         for (name, table) in tables {
-            for row in table.rows {
+            for row in table {
                 // A switch keeps its flood group after its last port is deleted. Empty, it has no effect.
                 if name == "Multicast_Group" && row.members.is_empty() {
                     continue;
