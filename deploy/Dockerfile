@@ -128,6 +128,8 @@ RUN set -eu; \
 
 WORKDIR /kube-ovn
 ENV WEIR_NORTHD_ALLOCATOR=libjemalloc.so.2
+# See ovn/patches/wait-for-clients.patch.
+ENV OVN_NORTHD_WAIT_FOR_CLIENTS=true
 
 FROM without-programs
 

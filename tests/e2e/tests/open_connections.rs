@@ -24,6 +24,25 @@ fn every_kind_of_rule_ends_what_it_forbids(cluster: &Cluster) -> Result<()> {
     })
 }
 
+/// A blocked server retransmits, and must not become the connection's client that way.
+#[apply(cluster_test)]
+fn lost_conntrack_entries_readmit_nothing(cluster: &Cluster) -> Result<()> {
+    with_stage(cluster, &[Kind::AdminPolicy, Kind::SubnetAcl], |stage| {
+        stage.edit(stage.paths().filter(|path| path.port == path.kind.ports()[0]).collect())?;
+        stage.expect_rules()?;
+
+        stage.hold_during(|| {
+            for node in cluster.nodes()? {
+                cluster.in_switch(&node, &["ovs-appctl", "dpctl/flush-conntrack"])?;
+            }
+            // Long enough for the next retransmission.
+            std::thread::sleep(80 * INTERVAL);
+            Ok(())
+        })?;
+        stage.expect_rules()
+    })
+}
+
 #[apply(cluster_test)]
 fn random_edits_change_only_what_they_name(cluster: &Cluster) -> Result<()> {
     let seed = settings::number("WEIR_EDITS_SEED", 1)?;
