@@ -135,6 +135,11 @@ pub(crate) struct Place {
 }
 
 impl Place {
+    /// Makes its new TCP connections retransmit every two seconds. One that pauses for a minute shows nothing about its path.
+    pub(crate) fn limit_backoff(&self) -> Result<()> {
+        self.machine.borrow_mut().handle(Request::LimitBackoff { netns: self.netns.clone() }).map(drop)
+    }
+
     fn open(&self, how: Opening, address: SocketAddr) -> Result<Socket> {
         Socket::new(&self.machine, Request::Open { netns: self.netns.clone(), how, address })
     }

@@ -27,6 +27,9 @@ pub(super) enum Request {
         how: Opening,
         address: SocketAddr,
     },
+    LimitBackoff {
+        netns: PathBuf,
+    },
     Accept {
         listener: usize,
     },
@@ -119,6 +122,10 @@ impl Table {
                 let socket = Host::at("a test's host", &netns)?.run(|| Socket::open(how, address))?;
                 Ok(self.add(socket))
             }
+            Request::LimitBackoff { netns } => {
+                Host::at("a test's host", &netns)?.run(limit_backoff)?;
+                Ok(0)
+            }
             Request::Accept { listener } => {
                 let Socket::Listener(listener) = self.socket(listener)? else { bail!("not a listener") };
                 // Just after an edit, a cached flow can still block the end of a handshake that the client has completed.
@@ -147,6 +154,18 @@ impl Table {
     fn socket(&mut self, number: usize) -> Result<&mut Socket> {
         self.sockets.get_mut(&number).context("no such socket")
     }
+}
+
+/// Does nothing before Linux 6.15.
+fn limit_backoff() -> Result<()> {
+    const LONGEST_PAUSE: &str = "/proc/sys/net/ipv4/tcp_rto_max_ms";
+
+    if std::fs::exists(LONGEST_PAUSE)? {
+        std::fs::write(LONGEST_PAUSE, "2000")?;
+        // Otherwise a connection would give up after half a minute.
+        std::fs::write("/proc/sys/net/ipv4/tcp_retries2", "255")?;
+    }
+    Ok(())
 }
 
 /// Answers each line of JSON on the standard input with one on the standard output.

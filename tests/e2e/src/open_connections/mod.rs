@@ -16,7 +16,7 @@ use rand::rngs::StdRng;
 pub use self::rules::Kind;
 use self::rules::NAMESPACE;
 use crate::cluster::{Cluster, PATIENCE};
-use crate::echo::{Places, Streams};
+use crate::echo::{Place, Places, Streams};
 use crate::network::{view, views};
 use crate::servers::eventually;
 use crate::workload::Namespace;
@@ -84,6 +84,7 @@ impl Stage<'_> {
         let pods = views(self.namespace)?;
         let mut places = Places::new(cluster);
         let places = pods.iter().map(|pod| places.pod(pod)).collect::<Result<Vec<_>>>()?;
+        places.iter().try_for_each(Place::limit_backoff)?;
         let place = |name: &str| pods.iter().position(|pod| pod.name == name).map(|index| &places[index]);
 
         for path in self.paths() {
