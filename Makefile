@@ -254,7 +254,7 @@ bench-rows: bench-programs ## What Weir's rows cost OVN in large clusters, besid
 	@$(RIG) scripts/figures.sh rows target/release/controller-bench rows $(if $(BASELINE),--baseline=$(BASELINE)) -- $(BENCH_COMMAND)
 
 bench-northd: bench-programs ## ovn-northd's CPU time for one change, with and without its shortcuts
-	@$(RIG) target/release/controller-bench rows --shapes=northd -- $(BENCH_COMMAND)
+	@$(RIG) scripts/figures.sh northd target/release/controller-bench rows --shapes=northd -- $(BENCH_COMMAND)
 
 bench-data-plane: export WEIR_LAB_PROFILE ?= release
 bench-data-plane: $(LAB) tools ## Throughput, requests and connections on kernel nodes, beside plain routing and plain OVS

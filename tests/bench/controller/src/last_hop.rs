@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use crate::chassis::{Chassis, Plugged};
 use crate::objects::{self, NODES, Pod};
 use crate::observer::Mark;
+use crate::ovn::Northd;
 use crate::probe::{first_connection, listen};
 use crate::report::number as figure;
 use crate::rig::{self, Program, Rig};
@@ -64,16 +65,26 @@ pub fn run(controller: &Program, size: Size) -> Result<()> {
         rig.create_policies().await?;
         growth.added(APPS, "policies").await?;
 
-        let mut table = format!("| change | p50 s | p99 s | CPU ms each: {COLUMNS}\n|---|---|---|{RULE}\n");
-        let what = format!("Policy created, at {} pods and 1,000 policies", figure(count as f64));
-        table += &time(&components, &what, size.samples, async |n| open_port(rig, &pods, n).await).await?;
-
-        growth.resume()?;
         create_services(rig, services).await?;
         growth.added(services, "Services").await?;
-        let what = format!("Endpoint changed, at {} Services too", figure(services as f64));
-        table +=
-            &time(&components, &what, size.samples, async |n| move_endpoint(rig, &pods, n).await).await?;
+
+        let mut table = format!(
+            "| change | p50 s | p99 s | CPU ms each: {COLUMNS}
+|---|---|---|{RULE}
+"
+        );
+        for (first, label) in [(0, ""), (size.samples, ", without the shortcuts")] {
+            if first > 0 {
+                rig.ovn.restart_northd(Northd::WithoutShortcuts)?;
+            }
+            let components = Components::of(rig, &chassis)?;
+            components.rest().await?;
+
+            let policy = async |number| open_port(rig, &pods, first + number).await;
+            table += &time(&components, &format!("Policy created{label}"), size.samples, policy).await?;
+            let endpoint = async |number| move_endpoint(rig, &pods, first + number).await;
+            table += &time(&components, &format!("Endpoint changed{label}"), size.samples, endpoint).await?;
+        }
         print!("{table}");
         growth.print();
         Ok(())

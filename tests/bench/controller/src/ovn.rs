@@ -133,10 +133,10 @@ impl Ovn {
     }
 }
 
-/// The image runs it with jemalloc.
 /// How northd runs.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Northd {
+    /// As in the image, with jemalloc.
     Default,
     /// As in the image of release ea14a21f.
     WithoutShortcuts,
@@ -150,6 +150,7 @@ fn start_northd(northbound: &Northbound, southbound: &Server, variant: Northd) -
     northd.arg(format!("--ovnnb-db={}", northbound.address()));
     northd.arg(format!("--ovnsb-db=unix:{}", southbound.socket().display()));
     northd.env("OVN_NORTHD_SHORTCUTS", (variant == Northd::Default).to_string());
+    northd.env("OVN_NORTHD_WAIT_FOR_CLIENTS", "true");
     northd.envs((variant != Northd::Stock).then_some(("LD_PRELOAD", "libjemalloc.so.2")));
     Running::start(&mut northd, &folder.join("northd.log"))
 }
