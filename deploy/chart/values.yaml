@@ -184,6 +184,8 @@ controller:
   flowBudget: null
   namespaceFlowBudget: null
   namespaceChangeRate: null
+  # A lower budget for restricted namespaces, which bounds how long one of them can occupy a node.
+  tenantFlowBudget: null
   # Conntrack entries per pod.
   podConntrackLimit: null
   # Packets per second sent to ovn-controller.

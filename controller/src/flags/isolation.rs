@@ -25,6 +25,7 @@ impl Flags {
         isolation.flow_budget = limit("--flow-budget", self.values.flow_budget)?.into();
         isolation.namespace_flow_budget =
             limit("--namespace-flow-budget", self.values.namespace_flow_budget)?.into();
+        isolation.tenant_flow_budget = limit("--tenant-flow-budget", self.values.tenant_flow_budget)?.into();
         isolation.namespace_change_rate =
             limit("--namespace-change-rate", self.values.namespace_change_rate)?.into();
         isolation.conntrack_limit = limit("--pod-conntrack-limit", self.values.pod_conntrack_limit)?;

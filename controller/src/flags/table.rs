@@ -210,6 +210,8 @@ flags! {
       "The most estimated flows per node for one policy, or one Service of a restricted namespace; 0 is no limit (Weir only)"),
     namespace_flow_budget: Number = (TENANTS, "namespace-flow-budget", "80000", Active,
       "The most estimated flows per node for all of them in one namespace; 0 is no limit (Weir only)"),
+    tenant_flow_budget: Number = (TENANTS, "tenant-flow-budget", "0", Active,
+      "In a restricted namespace, the most estimated flows for one policy or Service, and for the CIDRs and ports of all its policies; 0 is no limit (Weir only)"),
     namespace_change_rate: Number = (TENANTS, "namespace-change-rate", "2000", Active,
       "How many estimated flows a restricted namespace may change each second; 0 is no limit (Weir only)"),
     pod_conntrack_limit: Number = (TENANTS, "pod-conntrack-limit", "0", Active,

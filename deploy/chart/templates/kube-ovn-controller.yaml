@@ -217,6 +217,9 @@ spec:
             {{- if not (kindIs "invalid" .Values.controller.namespaceFlowBudget) }}
             - "--namespace-flow-budget={{ int .Values.controller.namespaceFlowBudget }}"
             {{- end }}
+            {{- if not (kindIs "invalid" .Values.controller.tenantFlowBudget) }}
+            - "--tenant-flow-budget={{ int .Values.controller.tenantFlowBudget }}"
+            {{- end }}
             {{- if not (kindIs "invalid" .Values.controller.namespaceChangeRate) }}
             - "--namespace-change-rate={{ int .Values.controller.namespaceChangeRate }}"
             {{- end }}

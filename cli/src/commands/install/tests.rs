@@ -88,7 +88,10 @@ fn kubeadm_needs_no_input() {
         "family": "dual", "datapath": "system", "serviceCIDR": "10.96.0.0/16,fd00:10:96::/112",
         "podCIDR": "10.244.0.0/16,fd00:10:244::/56", "joinCIDR": "100.64.0.0/16,fd00:100:64::/112",
     });
-    let expected = json!({"ovn": {"members": ["192.0.2.11"]}, "networking": networking, "tenantNetworks": {"enabled": true}});
+    let expected = json!({
+        "ovn": {"members": ["192.0.2.11"]}, "networking": networking,
+        "controller": {"tenantFlowBudget": 8000}, "tenantNetworks": {"enabled": true},
+    });
     assert_eq!(outcome.values, expected);
     assert_eq!((&*outcome.problems, &*outcome.warnings), ("", ""));
     assert!(

@@ -45,7 +45,7 @@ pub(super) fn allow(view: &dyn View, node: &str, addresses: impl Iterator<Item =
             (NODE, "allow-related")
         };
         let forwarded = forwarded(view.stores(), node, address);
-        // One ACL, because northd rebuilds all ACLs of a switch for each pod and endpoint.
+        // One ACL, because northd rebuilds all ACLs of a switch when one of them changes.
         let listeners =
             Protocol::ALL.map(|protocol| acl::ports(protocol.name(), &others(&forwarded, protocol)));
         let icmp = if address.is_ipv4() { "icmp4" } else { "icmp6" };

@@ -48,11 +48,17 @@ pub(crate) struct Cost {
     pub(crate) flows: u64,
     /// The addresses and ports in all matches, which bounds the work of writing them.
     pub(crate) terms: u64,
+    /// The part of the flows that is for CIDRs and ports.
+    pub(crate) listed: u64,
 }
 
 impl Sum for Cost {
     fn sum<I: Iterator<Item = Self>>(costs: I) -> Self {
-        costs.fold(Self::default(), |a, b| Self { flows: a.flows + b.flows, terms: a.terms + b.terms })
+        costs.fold(Self::default(), |a, b| Self {
+            flows: a.flows + b.flows,
+            terms: a.terms + b.terms,
+            listed: a.listed + b.listed,
+        })
     }
 }
 
@@ -75,6 +81,7 @@ pub(crate) fn of_rule(
         Cost {
             flows: ACL * across * down + peers.flows * down + ports.flows * across,
             terms: peers.terms * down + ports.terms * across,
+            listed: peers.listed * down + ports.listed * across,
         }
     };
     if rule.ports.is_empty() {
@@ -87,7 +94,8 @@ pub(crate) fn of_rule(
             Ports::Range(first, last) => Some(prefixes((*first).into(), (*last).into())),
             Ports::Named(_) => None,
         });
-        let ports: Cost = masks.map(|masks| Cost { flows: VALUE * masks, terms: 1 }).sum();
+        let ports: Cost =
+            masks.map(|masks| Cost { flows: VALUE * masks, terms: 1, listed: VALUE * masks }).sum();
         (ports.terms > 0).then(|| acls(peers, ports))
     });
     // Each number of a name repeats the rule for each destination.
@@ -98,7 +106,7 @@ pub(crate) fn of_rule(
     let named = rule.ports.iter().filter_map(|(protocol, ports)| {
         let Ports::Named(name) = ports else { return None };
         let times = (numbers(name, *protocol) + others).max(1);
-        Some(Cost { flows: each.flows * times, terms: each.terms * times })
+        Some(Cost { flows: each.flows * times, terms: each.terms * times, listed: each.listed * times })
     });
     numbered.chain(named).sum()
 }
@@ -106,14 +114,14 @@ pub(crate) fn of_rule(
 fn of_peer(peer: &Peer) -> Cost {
     let cidrs = match peer {
         Peer::Pods(selector) => return of_pods(selector),
-        Peer::Nodes(_) => return Cost { flows: LABELLED_PODS, terms: 1 },
+        Peer::Nodes(_) => return Cost { flows: LABELLED_PODS, terms: 1, listed: 0 },
         Peer::Domains(names) => {
-            return Cost { flows: LABELLED_PODS * names.len() as u64, terms: names.len() as u64 };
+            return Cost { flows: LABELLED_PODS * names.len() as u64, terms: names.len() as u64, listed: 0 };
         }
         Peer::Cidrs(cidrs) => cidrs.len() as u64,
         Peer::Block(cidr, except) => remaining(*cidr, except),
     };
-    Cost { flows: VALUE * cidrs, terms: cidrs }
+    Cost { flows: VALUE * cidrs, terms: cidrs, listed: VALUE * cidrs }
 }
 
 fn of_pods(selector: &PodSelector) -> Cost {
@@ -125,7 +133,7 @@ fn of_pods(selector: &PodSelector) -> Cost {
             values.map_or(ALL_PODS, |values| (LABELLED_PODS * values.max(1) as u64).min(ALL_PODS))
         }
     };
-    Cost { flows, terms: 1 }
+    Cost { flows, terms: 1, listed: 0 }
 }
 
 /// What a selector costs a restricted namespace, however many of its rules have it.

@@ -28,6 +28,8 @@ pub struct Isolation {
     pub flow_budget: u64,
     /// `--namespace-flow-budget`.
     pub namespace_flow_budget: u64,
+    /// `--tenant-flow-budget`.
+    pub tenant_flow_budget: u64,
     /// `--namespace-change-rate`.
     pub namespace_change_rate: u64,
     /// `--pod-conntrack-limit`.
@@ -42,6 +44,7 @@ impl Default for Isolation {
             vpc_namespaces: None,
             flow_budget: 60_000,
             namespace_flow_budget: 80_000,
+            tenant_flow_budget: 0,
             namespace_change_rate: 2000,
             conntrack_limit: 0,
             control_plane_rate: 0,

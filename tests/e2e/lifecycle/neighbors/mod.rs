@@ -20,8 +20,13 @@ use serde_json::{Value, json};
 use self::noisy::Noisy;
 use self::quiet::{CHANGES, Quiet};
 
-const VALUES: [&str; 3] =
-    ["flows.enabled=true", "webhook.enabled=true", "controller.resources.limits.memory=256Mi"];
+const VALUES: [&str; 4] = [
+    "flows.enabled=true",
+    "webhook.enabled=true",
+    "controller.resources.limits.memory=256Mi",
+    // As `weir install` sets it.
+    "controller.tenantFlowBudget=8000",
+];
 const CLASS: &str = "{apiVersion: kubeovn.io/v1, kind: TenantNetworkClass, metadata: {name: neighbors},
   spec: {namespaceSelector: {matchLabels: {class: neighbors}}, allowedCIDRs: [10.220.0.0/14, 'fd00:220::/48']}}";
 

@@ -92,7 +92,7 @@ impl<'a> StoreReader<'a> {
             Some(policy) if !self.is_audited(&object) => policy,
             _ => return Vec::new(),
         };
-        let budget = self.isolation().flow_budget;
+        let budget = self.object_budget(namespace);
         let mut candidates = Vec::new();
         for (place, (rule, subject)) in policy.spec.rules().enumerate() {
             let Some(list) = BlockList::of(rule) else { continue };

@@ -29,13 +29,15 @@ type Filled = (Option<Arc<str>>, PodSelector);
 #[derive(Default)]
 struct Charge {
     flows: u64,
+    /// The part of them that is for a policy's CIDRs and ports.
+    listed: u64,
     /// These count once for the namespace.
     selectors: BTreeSet<PodSelector>,
 }
 
 impl Charge {
     fn flat(flows: u64) -> Self {
-        Self { flows, selectors: BTreeSet::new() }
+        Self { flows, ..Self::default() }
     }
 
     fn total(&self) -> u64 {
@@ -43,14 +45,24 @@ impl Charge {
     }
 }
 
+/// Which budget a namespace is over.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Exceeded {
+    Total,
+    /// A node rewrites the flows of all of a policy's CIDRs and ports at once, whenever one of its pods starts or ends.
+    Listed,
+}
+
 pub(super) struct Budgets {
     charges: BTreeMap<ObjectRef, Charge>,
     /// The selectors in each namespace's charges.
     selectors: Index<Arc<str>, PodSelector>,
     totals: BTreeMap<Arc<str>, u64>,
+    /// The sums of [`Charge::listed`].
+    listed: BTreeMap<Arc<str>, u64>,
     /// The namespaces whose totals may have changed.
     charged: BTreeSet<Arc<str>>,
-    over: Store<Arc<str>, (), ()>,
+    over: Store<Arc<str>, (), Exceeded>,
     /// The keys of the ACLs of rules in the database, by port group.
     pub(super) in_force: Store<Arc<str>, Arc<str>, Arc<str>>,
     peers: BTreeMap<Name, BTreeSet<Filled>>,
@@ -66,6 +78,7 @@ impl Budgets {
             charges: BTreeMap::new(),
             selectors: Index::default(),
             totals: BTreeMap::new(),
+            listed: BTreeMap::new(),
             charged: BTreeSet::new(),
             over: Store::new(StoreKey::Budget),
             in_force: Store::new(StoreKey::AclsInForce),
@@ -88,6 +101,7 @@ impl Budgets {
 
     pub(super) fn verify(&self, fresh: &Self, found: &mut Differences) {
         found.maps("flows of namespace", &self.totals, &fresh.totals);
+        found.maps("flows for CIDRs and ports of namespace", &self.listed, &fresh.listed);
         self.over.verify(&fresh.over, found);
         self.block_lists.chosen.verify(&fresh.block_lists.chosen, found);
     }
@@ -106,6 +120,9 @@ impl Budgets {
         let total =
             self.totals.remove(&namespace).unwrap_or_default() + count(&new, true) - count(&old, false);
         self.totals.extend((total > 0).then(|| (namespace.clone(), total)));
+        let listed = self.listed.remove(&namespace).unwrap_or_default() + new.listed - old.listed;
+        self.listed.extend((listed > 0).then(|| (namespace.clone(), listed)));
+
         self.charges.extend((new.flows > 0).then_some((object, new)));
         self.charged.insert(namespace);
     }
@@ -138,6 +155,18 @@ impl Stores {
         own.map(|object| (namespace.clone(), object.name.clone())).collect()
     }
 
+    fn compare_totals(&self, namespace: &Arc<str>) -> Option<Exceeded> {
+        let total = self.budgets.totals.get(namespace).copied().unwrap_or_default();
+        if cost::exceeds(total, self.isolation.namespace_flow_budget) {
+            return Some(Exceeded::Total);
+        }
+
+        let listed = self.budgets.listed.get(namespace).copied().unwrap_or_default();
+        let is_over = cost::exceeds(listed, self.isolation.tenant_flow_budget)
+            && self.reader().is_restricted(namespace);
+        is_over.then_some(Exceeded::Listed)
+    }
+
     /// Charges the marked objects, and selects the peers of the policies among them.
     pub(super) fn settle_budgets(&mut self) {
         self.settle_enclosure();
@@ -148,11 +177,10 @@ impl Stores {
             self.budgets.charge(ObjectRef::namespaced(Kind::NetworkPolicy, name.0, name.1), charge);
         }
         for namespace in std::mem::take(&mut self.budgets.charged) {
-            let total = self.budgets.totals.get(&namespace).copied().unwrap_or_default();
-            let over = cost::exceeds(total, self.isolation.namespace_flow_budget);
-            if over != self.reader().is_over_budget(&namespace) {
+            let over = self.compare_totals(&namespace);
+            if over != self.reader().exceeded(&namespace) {
                 self.review_namespace(&namespace);
-                self.budgets.over.set(namespace, (), over.then_some(()));
+                self.budgets.over.set(namespace, (), over);
             }
         }
         for name in std::mem::take(&mut self.budgets.stale) {
@@ -173,21 +201,41 @@ impl Stores {
 impl StoreReader<'_> {
     /// Whether a namespace's objects together exceed its budget.
     pub(crate) fn is_over_budget(self, namespace: &Arc<str>) -> bool {
-        self.read(&self.stores.budgets.over, namespace.clone()).next().is_some()
+        self.exceeded(namespace).is_some()
+    }
+
+    fn exceeded(self, namespace: &Arc<str>) -> Option<Exceeded> {
+        self.read(&self.stores.budgets.over, namespace.clone()).next().copied()
+    }
+
+    /// The budget of one policy or Service.
+    fn object_budget(self, namespace: &Arc<str>) -> u64 {
+        let general = self.isolation().flow_budget;
+        let tenant = self.isolation().tenant_flow_budget;
+        let is_lower = tenant != 0 && !cost::exceeds(tenant, general);
+        if is_lower && self.is_restricted(namespace) { tenant } else { general }
     }
 
     /// Says which budget a policy or a Service with this estimate is over, if any.
     pub(crate) fn excess(self, what: &str, namespace: &Arc<str>, flows: u64) -> Option<String> {
         let settings = self.isolation();
-        if cost::exceeds(flows, settings.flow_budget) {
+        let budget = self.object_budget(namespace);
+        if cost::exceeds(flows, budget) {
+            let flag = if budget == settings.flow_budget { "--flow-budget" } else { "--tenant-flow-budget" };
             return Some(format!(
-                "the {what} needs about {flows} flows on a node, more than --flow-budget={}",
-                settings.flow_budget
+                "the {what} needs about {flows} flows on a node, more than {flag}={budget}"
             ));
         }
-        self.is_over_budget(namespace).then(|| format!(
-            "namespace {namespace} needs more than --namespace-flow-budget={} flows on a node, this {what} about {flows}",
-            settings.namespace_flow_budget
-        ))
+
+        Some(match self.exceeded(namespace)? {
+            Exceeded::Total => format!(
+                "namespace {namespace} needs more than --namespace-flow-budget={} flows on a node, this {what} about {flows}",
+                settings.namespace_flow_budget
+            ),
+            Exceeded::Listed => format!(
+                "the CIDRs and ports in the policies of namespace {namespace} need more than --tenant-flow-budget={} flows on a node",
+                settings.tenant_flow_budget
+            ),
+        })
     }
 }

@@ -37,7 +37,7 @@ impl<'a> StoreReader<'a> {
     }
 
     pub(crate) fn verdict(self, policy: &Parsed<PolicySpec>) -> Verdict {
-        let budget = self.isolation().flow_budget;
+        let budget = self.object_budget(&policy.meta.namespace);
         let flows = self.estimate(policy).total();
         let mut only: Option<BTreeSet<String>> = None;
         if (cost::exceeds(flows, budget) || self.is_over_budget(&policy.meta.namespace))
@@ -75,7 +75,9 @@ impl<'a> StoreReader<'a> {
                 let mut cost: Cost = parts.map(|part| self.cost(namespace, &part, subject)).sum();
                 // A lax policy drops each of three protocols.
                 let protocols = if policy.spec.lax == Some(true) { 3 } else { 1 };
-                cost.flows += protocols * (cost::ACL + cost::VALUE * list.exceptions().count() as u64);
+                let exceptions = protocols * cost::VALUE * list.exceptions().count() as u64;
+                cost.flows += protocols * cost::ACL + exceptions;
+                cost.listed += exceptions;
                 costs.push((place, cost));
                 block_lists.insert(place);
             } else {
@@ -88,8 +90,8 @@ impl<'a> StoreReader<'a> {
     /// The cost of the whole policy.
     fn estimate(self, policy: &Parsed<PolicySpec>) -> Charge {
         let (costs, _) = self.costs(policy, false);
-        let mut charge =
-            Charge::flat(cost::ISOLATION + costs.iter().map(|(_, cost)| cost.flows).sum::<u64>());
+        let rules: Cost = costs.into_iter().map(|(_, cost)| cost).sum();
+        let mut charge = Charge { listed: rules.listed, ..Charge::flat(cost::ISOLATION + rules.flows) };
         // Named ports multiply a rule's selectors, so those of a policy that is far too large are not listed.
         if self.is_restricted(&policy.meta.namespace)
             && !cost::exceeds(charge.flows, self.isolation().flow_budget)
@@ -115,11 +117,11 @@ impl<'a> StoreReader<'a> {
     /// A policy over its own budget counts as much as it can have in force.
     pub(super) fn policy_charge(self, (namespace, name): &Name) -> Charge {
         let Some(policy) = self.get(namespace, name) else { return Charge::default() };
-        let budget = self.isolation().flow_budget;
+        let budget = self.object_budget(namespace);
         let estimate = self.estimate(policy);
         match cost::exceeds(estimate.total(), budget) {
             true if self.in_force(policy).next().is_none() => Charge::flat(cost::ISOLATION),
-            true => Charge::flat(budget),
+            true => Charge { listed: budget, ..Charge::flat(budget) },
             false => estimate,
         }
     }

@@ -57,7 +57,7 @@ impl Stores {
     pub(super) fn charge_services(&mut self) {
         for (namespace, name) in std::mem::take(&mut self.budgets.services.stale) {
             let reader = self.reader();
-            let budget = self.isolation.flow_budget;
+            let budget = reader.object_budget(&namespace);
             let flows = match reader.get(&namespace, &name) {
                 Some(service) if reader.is_restricted(&namespace) => reader.service_flows(service),
                 _ => 0,

@@ -16,9 +16,8 @@ fn neighbors() -> Bench {
     bench
 }
 
-fn restart_with_budget(bench: &mut Bench, flows: u64) {
+fn restart_with(bench: &mut Bench, isolation: Isolation) {
     bench.processes.iter_mut().for_each(|process| process.paused = true);
-    let isolation = Isolation { flow_budget: flows, ..Isolation::default() };
     let process =
         bench.start_with(Core::new(config(Families::V4), crate::compile::compile).with_isolation(isolation));
     bench.elect(process);
@@ -94,13 +93,41 @@ fn under_a_lower_budget_what_is_in_force_stays_and_does_not_grow() {
     bench.api.create(&slice, body).unwrap();
     add(&mut bench, &policy_in("b", "p"), selectors(3));
     let rows = all_rows(&bench);
-    restart_with_budget(&mut bench, 10);
+    restart_with(&mut bench, Isolation { flow_budget: 10, ..Isolation::default() });
     assert_eq!(all_rows(&bench), rows);
     change(&mut bench, &object, json!({ "ports": ports(2) }));
     bench.api.edit(&slice, json!({ "endpoints": endpoints(3..10) }));
     bench.settle();
     assert_eq!(vips(&bench), [Vec::from_iter((3..8).map(|host| format!("10.200.0.{host}:10000"))).join(",")]);
     assert_warning(&bench, &object, "--flow-budget=10");
+}
+
+#[test]
+fn a_tenants_budget_limits_each_object_and_the_lists_of_all_policies() {
+    let hosts = |network: u8, count: u8| {
+        let peer = |host| json!({ "ipBlock": { "cidr": format!("172.{network}.{host}.1/32") } });
+        json!({ "podSelector": {}, "ingress": [{ "from": Vec::from_iter((0..count).map(peer)) }] })
+    };
+    let mut bench = neighbors();
+    restart_with(&mut bench, Isolation { tenant_flow_budget: 500, ..Isolation::default() });
+
+    let large = service(&mut bench, 1, 6);
+    assert_warning(&bench, &large, "--tenant-flow-budget=500");
+    add(&mut bench, &policy_in("b", "large"), hosts(16, 255));
+    assert_warning(&bench, &policy_in("b", "large"), "--tenant-flow-budget=500");
+    add(&mut bench, &policy_in("web", "unrestricted"), hosts(17, 255));
+
+    add(&mut bench, &policy_in("a", "first"), hosts(18, 140));
+    add(&mut bench, &policy_in("a", "second"), hosts(19, 140));
+    assert_warning(&bench, &policy_in("a", "second"), "the CIDRs and ports in the policies of namespace a");
+    let written = |bench: &Bench| {
+        [16, 17, 18, 19].map(|network| all_rows(bench).contains(&format!("172.{network}.9.1")))
+    };
+    assert_eq!(written(&bench), [false, true, true, false]);
+
+    delete(&mut bench, &policy_in("a", "first"));
+    assert_eq!(written(&bench), [false, true, false, true]);
+    assert_quiet(&mut bench);
 }
 
 fn allow_ports(ports: impl IntoIterator<Item = u32>) -> Value {
