@@ -267,8 +267,9 @@ impl World {
 
     /// Learns an allocation from an IP object that the leader or a user created.
     fn learn(&mut self, port: &Arc<str>, give: bool) {
-        // On the leader, the allocation precedes its IP object.
-        if (give && self.ipam.lease(port).is_some()) || self.vips.vip_of_port(port).is_some() {
+        // On the leader, the allocation precedes its IP object. On a follower, a row or the annotations confirm it.
+        let is_confirmed = || give || self.allocations.rows.contains(port) || self.published(port);
+        if (self.ipam.lease(port).is_some() && is_confirmed()) || self.vips.vip_of_port(port).is_some() {
             return;
         }
         let Some(allocation) = self.ips.get(port).and_then(|ip| self.of_ip(ip)) else { return };
@@ -276,8 +277,7 @@ impl World {
         let differs = |held: &Allocation| {
             (&held.subnet, held.v4, held.v6) != (&allocation.subnet, allocation.v4, allocation.v6)
         };
-        let better = self.published(port) || self.allocations.rows.contains(port);
-        if !give && !better && held.is_some_and(|held| differs(held)) {
+        if held.is_some_and(|held| differs(held)) {
             self.ipam.release(port);
             self.changed.insert(ReadKey::Lease(port.clone()));
         }

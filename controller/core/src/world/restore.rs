@@ -98,16 +98,21 @@ impl World {
         }
         let changed_before = std::mem::take(&mut self.changed);
         order.into_iter().for_each(|allocation| self.restore_unless_lent(allocation));
+
+        // Usually all ports have their allocation by now.
+        let rows_left = Vec::from_iter(in_rows.iter().filter(|row| self.ipam.lease(&row.port).is_none()));
+        let ports_left = Vec::from_iter(ports.iter().filter(|port| self.ipam.lease(port).is_none()));
         for alive in [true, false] {
             let lacks = |world: &Self, port: &str| {
                 world.ipam.lease(port).is_none() && world.allocations.wanted.contains_key(port) == alive
             };
-            for allocation in &in_rows {
+            for &allocation in &rows_left {
                 if lacks(self, &allocation.port) {
                     self.restore_unless_lent(allocation.clone());
                 }
             }
-            let ips = ports.iter().filter(|port| lacks(self, port)).filter_map(|port| self.ips.get(port));
+            let ips =
+                ports_left.iter().filter(|port| lacks(self, port)).filter_map(|port| self.ips.get(*port));
             for allocation in ips.filter_map(|ip| self.of_ip(ip)).collect::<Vec<_>>() {
                 self.restore_unless_lent(allocation);
             }

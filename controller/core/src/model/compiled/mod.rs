@@ -7,6 +7,7 @@
 mod columns;
 mod tables;
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -180,7 +181,7 @@ pub(crate) struct EntryFact {
 }
 
 /// Reference to a Kubernetes object.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub struct ObjectRef {
     /// The kind.
     pub kind: Kind,
@@ -188,6 +189,25 @@ pub struct ObjectRef {
     pub namespace: Arc<str>,
     /// The name.
     pub name: Arc<str>,
+}
+
+/// By kind, namespace and name. Equal namespaces usually share their text, which then is not read.
+impl Ord for ObjectRef {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let compare = |left: &Arc<str>, right: &Arc<str>| {
+            if Arc::ptr_eq(left, right) { Ordering::Equal } else { left.cmp(right) }
+        };
+        self.kind
+            .cmp(&other.kind)
+            .then_with(|| compare(&self.namespace, &other.namespace))
+            .then_with(|| compare(&self.name, &other.name))
+    }
+}
+
+impl PartialOrd for ObjectRef {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 impl ObjectRef {

@@ -16,6 +16,7 @@ mod verify;
 mod writes;
 
 use std::cell::RefCell;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -256,17 +257,19 @@ impl Publish {
     fn mark_as(&mut self, object: ObjectRef, class: u8) {
         // A follower checks nothing, and checks everything once elected.
         let class = if self.active { class } else { BACKGROUND };
-        match self.places.get(&object) {
-            Some(place) if place.0 <= class => return,
-            Some(place) => {
-                self.dirty.remove(place);
+        let place = (class, self.sequence + 1);
+        match self.places.entry(object.clone()) {
+            Entry::Occupied(queued) if queued.get().0 <= class => return,
+            Entry::Occupied(mut queued) => {
+                self.dirty.remove(&queued.insert(place));
             }
-            None => {}
+            Entry::Vacant(new) => {
+                new.insert(place);
+            }
         }
+
         self.sequence += 1;
-        let place = (class, self.sequence);
-        self.dirty.insert(place, object.clone());
-        self.places.insert(object, place);
+        self.dirty.insert(place, object);
     }
 
     /// What to send now.

@@ -22,6 +22,10 @@ pub(super) struct Recent {
 }
 
 impl Recent {
+    pub(super) fn is_empty(&self) -> bool {
+        self.facts.is_empty()
+    }
+
     /// What is kept of a unit.
     pub(super) fn get(&self, unit: &UnitKey) -> Option<&Arc<Facts>> {
         self.facts.get(unit).map(|(_, facts)| facts)

@@ -75,6 +75,10 @@ impl Publish {
 
     /// The object is in sync. Drops the cached facts of its units if their other objects are too.
     fn drop_cached_facts(&mut self, object: &ObjectRef, source: &Source<'_>) {
+        if self.recent.is_empty() {
+            return;
+        }
+
         let Self { units_of, open, places, states, recent, .. } = self;
         let waiting = |object: &ObjectRef| {
             let state = states.get(object);
