@@ -29,6 +29,8 @@ pub(crate) enum Mark {
 pub(crate) struct Seen {
     /// Whether each mark is present, and since when.
     marks: HashMap<Mark, (bool, Instant)>,
+    /// How many rows have each mark. A VIP that moves to another load balancer is briefly in both.
+    holders: HashMap<Mark, i32>,
     /// ACL rows inserted, changed or deleted.
     pub(crate) acl_changes: u64,
 }
@@ -49,8 +51,15 @@ impl Seen {
     fn row(&mut self, change: &RowChange) {
         self.acl_changes += u64::from(&*change.table == "ACL");
         let [old, new] = [&change.old, &change.new].map(|row| row.as_deref().map(marks).unwrap_or_default());
-        old.difference(&new).for_each(|mark| self.set(mark.clone(), false));
-        new.difference(&old).for_each(|mark| self.set(mark.clone(), true));
+        old.difference(&new).for_each(|mark| self.count(mark, -1));
+        new.difference(&old).for_each(|mark| self.count(mark, 1));
+    }
+
+    fn count(&mut self, mark: &Mark, step: i32) {
+        let holders = self.holders.entry(mark.clone()).or_default();
+        *holders += step;
+        let is_present = *holders > 0;
+        self.set(mark.clone(), is_present);
     }
 }
 
