@@ -19,6 +19,8 @@ pub(crate) const PORTS_PER_ACL: usize = 64;
 
 /// A CIDR or a masked port, for new and for established connections.
 pub(crate) const VALUE: u64 = 2;
+/// How often a CIDR or port counts under `--tenant-flow-budget`. Its estimate is exact, and the others are generous.
+pub(crate) const TENANT_LIST_WEIGHT: u64 = 4;
 /// The selected pods of a rule's ACL.
 pub(crate) const ACL: u64 = 100;
 /// The ACLs that isolate a policy's pods.

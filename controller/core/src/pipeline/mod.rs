@@ -337,6 +337,9 @@ impl Core {
                 let touched = self.desired.update(&change);
                 if let Some(spent) = &mut self.spent {
                     *spent += pacing::weight::of(&self.desired, &touched);
+                    if self.world.stores().isolation().tenant_flow_budget != 0 {
+                        *spent += pacing::weight::of_lists(&touched);
+                    }
                 }
                 self.commit.touch(&self.desired, &change.unit, &touched);
                 for key in touched.rows.iter().filter(|key| key.table == Table::PortGroup) {

@@ -1,6 +1,6 @@
 //! What a change costs northd and the nodes, in the flows of [`crate::model::cost`].
 
-use crate::model::compiled::{Kind, RowKey, Table};
+use crate::model::compiled::{BLOCKED_SET, Kind, RowKey, Table};
 use crate::model::cost;
 use crate::reconcile::desired::{Desired, Touched};
 
@@ -11,6 +11,8 @@ const NETWORK: u64 = 5000;
 /// A row whose creation or deletion makes northd recompute all flows.
 const RECOMPUTING_ROW: u64 = 500;
 const ROW: u64 = 50;
+/// A rewritten CIDR under `--tenant-flow-budget`. At its plain cost, one allowance would keep a node busy for seconds.
+const LISTED: u64 = 40;
 
 /// The cost of any change of this kind.
 pub(super) fn base(kind: Kind) -> u64 {
@@ -30,6 +32,15 @@ pub(in crate::pipeline) fn of(desired: &Desired, touched: &Touched) -> u64 {
     let has_variables = touched.entries.iter().any(|(row, _)| row.table == Table::ChassisTemplateVar);
     let variables = if has_variables { RECOMPUTING_ROW } else { 0 };
     rows.chain(entries).sum::<u64>() + variables + cost::VALUE * touched.members.len() as u64
+}
+
+/// What the rewritten lists of policies cost on top of that, under `--tenant-flow-budget`.
+pub(in crate::pipeline) fn of_lists(touched: &Touched) -> u64 {
+    let acls = touched.rows.iter().filter(|row| row.table == Table::Acl);
+    let in_matches: usize =
+        acls.map(|acl| acl.key.matches(',').count() + acl.key.matches("||").count()).sum();
+    let in_sets = touched.entries.iter().filter(|(row, _)| row.key.starts_with(BLOCKED_SET)).count();
+    LISTED * (in_matches + in_sets) as u64
 }
 
 fn entry(desired: &Desired, row: &RowKey, key: &str) -> u64 {

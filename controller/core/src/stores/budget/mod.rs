@@ -208,12 +208,15 @@ impl StoreReader<'_> {
         self.read(&self.stores.budgets.over, namespace.clone()).next().copied()
     }
 
+    fn has_tenant_budget(self, namespace: &Arc<str>) -> bool {
+        self.isolation().tenant_flow_budget != 0 && self.is_restricted(namespace)
+    }
+
     /// The budget of one policy or Service.
     fn object_budget(self, namespace: &Arc<str>) -> u64 {
         let general = self.isolation().flow_budget;
         let tenant = self.isolation().tenant_flow_budget;
-        let is_lower = tenant != 0 && !cost::exceeds(tenant, general);
-        if is_lower && self.is_restricted(namespace) { tenant } else { general }
+        if self.has_tenant_budget(namespace) && !cost::exceeds(tenant, general) { tenant } else { general }
     }
 
     /// Says which budget a policy or a Service with this estimate is over, if any.

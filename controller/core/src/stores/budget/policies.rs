@@ -91,7 +91,12 @@ impl<'a> StoreReader<'a> {
     fn estimate(self, policy: &Parsed<PolicySpec>) -> Charge {
         let (costs, _) = self.costs(policy, false);
         let rules: Cost = costs.into_iter().map(|(_, cost)| cost).sum();
-        let mut charge = Charge { listed: rules.listed, ..Charge::flat(cost::ISOLATION + rules.flows) };
+        let weight =
+            if self.has_tenant_budget(&policy.meta.namespace) { cost::TENANT_LIST_WEIGHT } else { 1 };
+        let listed = weight * rules.listed;
+        let mut charge =
+            Charge { listed, ..Charge::flat(cost::ISOLATION + rules.flows - rules.listed + listed) };
+
         // Named ports multiply a rule's selectors, so those of a policy that is far too large are not listed.
         if self.is_restricted(&policy.meta.namespace)
             && !cost::exceeds(charge.flows, self.isolation().flow_budget)

@@ -102,12 +102,32 @@ fn under_a_lower_budget_what_is_in_force_stays_and_does_not_grow() {
     assert_warning(&bench, &object, "--flow-budget=10");
 }
 
+fn hosts(network: u8, count: u8) -> Value {
+    let peer = |host| json!({ "ipBlock": { "cidr": format!("172.{network}.{host}.1/32") } });
+    json!({ "podSelector": {}, "ingress": [{ "from": Vec::from_iter((0..count).map(peer)) }] })
+}
+
+#[test]
+fn a_tenants_budget_paces_rewritten_lists() {
+    for (tenant_flow_budget, is_paced) in [(0, false), (8000, true)] {
+        let mut bench = neighbors();
+        restart_with(&mut bench, Isolation { tenant_flow_budget, ..Isolation::default() });
+        let policy = policy_in("b", "list");
+        add(&mut bench, &policy, hosts(16, 250));
+
+        for network in 17..=31 {
+            bench.api.edit(&policy, json!({ "spec": hosts(network, 250) }));
+            bench.later(10);
+        }
+        assert_eq!(has_acl(&bench, "web.b", "172.31.9.1"), !is_paced);
+
+        bench.settle();
+        assert!(has_acl(&bench, "web.b", "172.31.9.1"));
+    }
+}
+
 #[test]
 fn a_tenants_budget_limits_each_object_and_the_lists_of_all_policies() {
-    let hosts = |network: u8, count: u8| {
-        let peer = |host| json!({ "ipBlock": { "cidr": format!("172.{network}.{host}.1/32") } });
-        json!({ "podSelector": {}, "ingress": [{ "from": Vec::from_iter((0..count).map(peer)) }] })
-    };
     let mut bench = neighbors();
     restart_with(&mut bench, Isolation { tenant_flow_budget: 500, ..Isolation::default() });
 
@@ -117,8 +137,8 @@ fn a_tenants_budget_limits_each_object_and_the_lists_of_all_policies() {
     assert_warning(&bench, &policy_in("b", "large"), "--tenant-flow-budget=500");
     add(&mut bench, &policy_in("web", "unrestricted"), hosts(17, 255));
 
-    add(&mut bench, &policy_in("a", "first"), hosts(18, 140));
-    add(&mut bench, &policy_in("a", "second"), hosts(19, 140));
+    add(&mut bench, &policy_in("a", "first"), hosts(18, 35));
+    add(&mut bench, &policy_in("a", "second"), hosts(19, 35));
     assert_warning(&bench, &policy_in("a", "second"), "the CIDRs and ports in the policies of namespace a");
     let written = |bench: &Bench| {
         [16, 17, 18, 19].map(|network| all_rows(bench).contains(&format!("172.{network}.9.1")))
