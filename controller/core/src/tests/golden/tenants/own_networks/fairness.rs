@@ -129,7 +129,8 @@ fn a_tenants_budget_paces_rewritten_lists() {
 #[test]
 fn a_tenants_budget_limits_each_object_and_the_lists_of_all_policies() {
     let mut bench = neighbors();
-    restart_with(&mut bench, Isolation { tenant_flow_budget: 500, ..Isolation::default() });
+    let isolation = Isolation { tenant_flow_budget: 500, ..Isolation::default() };
+    restart_with(&mut bench, isolation);
 
     let large = service(&mut bench, 1, 6);
     assert_warning(&bench, &large, "--tenant-flow-budget=500");
@@ -147,7 +148,15 @@ fn a_tenants_budget_limits_each_object_and_the_lists_of_all_policies() {
 
     delete(&mut bench, &policy_in("a", "first"));
     assert_eq!(written(&bench), [false, true, false, true]);
-    assert_quiet(&mut bench);
+
+    bench.pass(10_000);
+    bench.verify();
+    let rows = all_rows(&bench);
+    let writes = bench.api.writes.len();
+    restart_with(&mut bench, isolation);
+    bench.pass(10_000);
+    assert_eq!(all_rows(&bench), rows);
+    assert_eq!(bench.api.writes.len(), writes);
 }
 
 fn allow_ports(ports: impl IntoIterator<Item = u32>) -> Value {
