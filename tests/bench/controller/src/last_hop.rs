@@ -68,11 +68,7 @@ pub fn run(controller: &Program, size: Size) -> Result<()> {
         create_services(rig, services).await?;
         growth.added(services, "Services").await?;
 
-        let mut table = format!(
-            "| change | p50 s | p99 s | CPU ms each: {COLUMNS}
-|---|---|---|{RULE}
-"
-        );
+        let mut table = format!("| change | p50 s | p99 s | CPU ms each: {COLUMNS}\n|---|---|---|{RULE}\n");
         for (first, label) in [(0, ""), (size.samples, ", without the shortcuts")] {
             if first > 0 {
                 rig.ovn.restart_northd(Northd::WithoutShortcuts)?;

@@ -93,14 +93,8 @@ impl<'a> Growth<'a> {
         let step = format!("{} more {what}", crate::report::number(count as f64));
         self.cpu += &format!("| {step} |{}\n", self.components.cpu_cells(&self.before, count)?);
         self.memory += &format!("| {step} |{}\n", self.components.memory_cells()?);
-        self.resume()?;
-        lab::progress::say(step);
-        Ok(())
-    }
-
-    /// Leaves the work since the last step out of the next one.
-    pub(crate) fn resume(&mut self) -> Result<()> {
         self.before = self.components.cpu()?;
+        lab::progress::say(step);
         Ok(())
     }
 
