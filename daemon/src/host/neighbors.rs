@@ -1,7 +1,7 @@
 //! Asks a VLAN who has an address, from the node's provider bridge.
 
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use sha2::{Digest, Sha256};
 use tokio::io::Interest;
@@ -10,7 +10,9 @@ use tokio::time::{Instant, sleep_until};
 
 use super::hostnet::HostNet;
 use super::netlink::{Link, Mac};
-use super::sys::{ArpSocket, arp_probe, neighbor_answer, neighbor_solicitation};
+use super::sys::{
+    ArpSocket, arp_probe, neighbor_answer, neighbor_solicitation, unsolicited_neighbour_advertisement,
+};
 
 /// The start of the MACs from which nodes send their own probes.
 pub(crate) const PROBE_MAC_PREFIX: [u8; 2] = [0x02, 0x57];
@@ -38,6 +40,14 @@ impl Neighbors {
             IpAddr::V4(address) => arp_probe(self.source, address),
             IpAddr::V6(address) => neighbor_solicitation(self.source, address),
         };
+        self.arp.get_ref().send(&tagged(frame, self.vlan))
+    }
+
+    /// Tells one host who has an address. The frame is not from the owner's MAC, which may be behind another switch port.
+    pub(crate) fn tell(&self, host: Mac, address: Ipv6Addr, owner: Mac) -> io::Result<()> {
+        let mut frame = unsolicited_neighbour_advertisement(owner.0, address);
+        frame[..6].copy_from_slice(&host.0);
+        frame[6..12].copy_from_slice(&self.source);
         self.arp.get_ref().send(&tagged(frame, self.vlan))
     }
 

@@ -56,6 +56,8 @@ pub(crate) struct Rule {
     /// Empty for the default VPC.
     pub(crate) vpc: String,
     pub(crate) translations: Vec<Translation>,
+    /// The addresses for which it makes the VPC's router answer on an external network.
+    pub(crate) external: Vec<IpAddr>,
     /// The sources that it reroutes, by address and by subnet.
     pub(crate) sources: Vec<IpNet>,
     pub(crate) subnets: Vec<String>,
@@ -107,6 +109,7 @@ impl Rule {
                 rule.vpc = text(status, "/vpc");
                 rule.sources = nets(["v4Ip", "v6Ip", "v4IpCidr", "v6IpCidr"].map(|field| &status[field]));
                 let external = nets([&status["v4Eip"], &status["v6Eip"]]);
+                rule.external = external.iter().map(IpNet::addr).collect();
                 if kind != "OvnDnatRule" {
                     rule.translate(&external, kind == "OvnFip");
                 } else if is_udp(status) {

@@ -13,6 +13,7 @@ pub(crate) mod host_firewall;
 pub mod hostloop;
 pub mod init;
 pub(crate) mod ipsec;
+pub(crate) mod ipv6_eips;
 pub(crate) mod layer2;
 pub(crate) mod load_balancers;
 pub mod mtu;

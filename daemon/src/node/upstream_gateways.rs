@@ -56,10 +56,23 @@ pub(crate) async fn run(context: NodeContext, folder: PathBuf) {
     }
 }
 
+pub(super) fn is_gateway_node(context: &NodeContext) -> bool {
+    let node = context.cluster.own_node.object(&context.node.as_str().into());
+    node.is_some_and(|node| node.labels.get(keys::EXTERNAL_GW_LABEL).is_some_and(|value| value == "true"))
+}
+
+/// Opens a VLAN on this node's provider bridge.
+pub(super) async fn neighbors_on(context: &NodeContext, provider: &str, vlan: u16) -> Result<Neighbors> {
+    let view = context.ovs.view();
+    let bridge = mappings::get(view.root_external_id(BRIDGES).unwrap_or_default(), provider);
+    let bridge = bridge.context("the node lacks its provider network")?;
+    let bridge = context.host.netlink.require_link(bridge).await?;
+    Ok(Neighbors::open(&context.host, &context.node, &bridge, vlan).await?)
+}
+
 /// The MACs of the routers by subnet. It is empty unless this is a gateway node.
 fn crowded_networks(context: &NodeContext) -> BTreeMap<String, Vec<Mac>> {
-    let node = context.cluster.own_node.object(&context.node.as_str().into());
-    if node.is_none_or(|node| node.labels.get(keys::EXTERNAL_GW_LABEL).is_none_or(|value| value != "true")) {
+    if !is_gateway_node(context) {
         return BTreeMap::new();
     }
     let eips = context.cluster.ovn_eips.get();
@@ -85,10 +98,7 @@ async fn follow(
     let Some(port) = patch.and_then(|patch| patch.ofport()) else { return Ok(()) };
     let subnet = context.cluster.subnets.object(&name.into()).context("it does not exist")?;
     let vlan = context.cluster.vlans.object(&subnet.vlan.as_str().into()).context("it has no Vlan")?;
-    let bridge = mappings::get(view.root_external_id(BRIDGES).unwrap_or_default(), &vlan.provider);
-    let bridge =
-        context.host.netlink.require_link(bridge.context("the node lacks its provider network")?).await?;
-    let neighbors = Neighbors::open(&context.host, &context.node, &bridge, vlan.id).await?;
+    let neighbors = neighbors_on(context, &vlan.provider, vlan.id).await?;
     let gateways = net::parse_dual_ips(&subnet.gateway).unwrap_or_default();
     gateways.iter().try_for_each(|gateway| neighbors.ask(gateway))?;
 

@@ -147,7 +147,9 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
     tasks.keep("drift listener", drift::listen(host.clone(), changes.clone()));
     let segments = Arc::new(Reflector::new("routed-subnets"));
     let links = Arc::new(Reflector::new("service-links").optional());
+    let rules = Arc::new(crate::kube::rules::RuleWatches::new());
     let services = services::Services {
+        rules: rules.clone(),
         links: links.clone(),
         segments: segments.clone(),
         flags: flags.clone(),
@@ -284,6 +286,7 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
         "upstream gateway loop",
         crate::node::upstream_gateways::run(parts.clone(), ovs_sockets.clone()),
     );
+    tasks.keep("IPv6 EIP loop", crate::node::ipv6_eips::run(parts.clone(), rules));
     tasks.keep(
         "routed tenant loop",
         crate::node::routed::run(parts.clone(), segments, kube.clone(), ovs_sockets.clone()),

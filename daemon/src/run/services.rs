@@ -26,6 +26,7 @@ pub(super) struct Services {
     pub(super) flags: Arc<Flags>,
     pub(super) links: Arc<Reflector<ServiceLink>>,
     pub(super) segments: Arc<Reflector<Segment>>,
+    pub(super) rules: Arc<RuleWatches>,
     pub(super) settings: ProxyFlags,
     pub(super) client: kube::Client,
     pub(super) cluster: Arc<Cluster>,
@@ -43,15 +44,26 @@ impl Services {
         tasks: &mut Tasks,
         cancel: &CancellationToken,
     ) -> (watch::Receiver<Option<BTreeSet<IpNet>>>, Arc<ProxyWatches>) {
-        let Self { flags, links, segments, settings, client, cluster, ovs, host, metrics, changes, recorder } =
-            self;
+        let Self {
+            flags,
+            links,
+            segments,
+            rules,
+            settings,
+            client,
+            cluster,
+            ovs,
+            host,
+            metrics,
+            changes,
+            recorder,
+        } = self;
         let watches = ProxyWatches::new();
         let watches = Arc::new(if flags.kube_proxy_replacement {
             watches
         } else {
             watches.reduced(&flags.node_name())
         });
-        let rules = Arc::new(RuleWatches::new());
         let namespace = flags.env.pod_namespace.clone().unwrap_or_else(|| "kube-system".to_owned());
         let flows = Flows {
             node: flags.node_name(),

@@ -22,6 +22,11 @@ use lab::run::capture_with_input;
 use lab::{api, secondary};
 use serde_json::{Value, json};
 
+/// Makes the gateway remember another owner of the first two IPv6 EIPs, which the tenants' routers get.
+const FORMER_OWNERS: &str = "for host in a b; do
+    ip neigh replace 2001:db8:100::$host lladdr 02:00:00:00:00:01 nud reachable dev vlan100
+done";
+
 struct Tenant<'a> {
     cluster: &'a Cluster,
     name: &'static str,
@@ -133,6 +138,7 @@ fn two_tenants_serve_themselves_and_cannot_touch_each_other(cluster: &Cluster) -
     with_tenants(cluster, |alpha, beta| {
         let (lab, manifest) =
             (&cluster.lab, example::read("tenant-networks/tenant.yaml", cluster.lab.plan.family)?);
+        Source::Gateway.shell(lab, FORMER_OWNERS)?;
         [alpha, beta].iter().try_for_each(|tenant| tenant.run("apply -f -", &manifest).map(drop))?;
         let status = serves(alpha)?;
         serves(beta)?;
