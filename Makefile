@@ -42,8 +42,6 @@ BENCH_NAME ?= Weir
 BENCH_COMMAND ?= target/release/kube-ovn-controller --enable-anp=true
 BENCH_RESULTS := docs/reference/performance
 RIG = WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_LAB_PROGRAM=$(LAB)
-# Selected together, so that their benchmarks share one build of the dependencies.
-NODE_CRATES := -p daemon -p gateway
 DISTRIBUTIONS := test-start test-kind test-k3s test-rke2
 LIFECYCLE := test-ha test-nodes test-overload test-upgrade test-migrate test-platforms test-versions test-package test-secondary test-kubevirt test-interconnection test-storage test-dpdk
 SOAKS := soak-faults soak-memory soak-planted
@@ -296,14 +294,14 @@ bench-growth: bootstrap ## The core's work for one change of each kind, among 50
 
 bench-cni: $(LAB) tools shim ## Time CNI ADD and DEL against real OVS and OVN
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_BENCH_PLUGIN="$(CURDIR)/target/dist/kube-ovn" \
-	  scripts/figures.sh cni $(CARGO) bench -q $(NODE_CRATES) --bench add
+	  scripts/figures.sh cni $(CARGO) bench -q --workspace --bench add
 
 bench-proxy: $(LAB) tools ## The kube-proxy replacement beside kube-proxy, at 1,000 and 10,000 Services
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_KUBE_PROXY="$$($(LAB) programs)/kube-proxy" \
-	  scripts/figures.sh proxy $(CARGO) test -q --release $(NODE_CRATES) --test integration -- --ignored --nocapture proxy_bench::
+	  scripts/figures.sh proxy $(CARGO) bench -q --workspace --bench proxy
 
 bench-gateway: $(LAB) tools ## Time and memory of the gateway agent with 100 and 1,000 NAT rules
-	@scripts/figures.sh gateway $(CARGO) bench -q $(NODE_CRATES) --bench apply
+	@scripts/figures.sh gateway $(CARGO) bench -q --workspace --bench apply
 
 bench-ovsdb: $(LAB) tools ## Compare the OVSDB client with ovn-nbctl and Python; see docs/design/ovsdb.md
 	@scripts/bench-ovsdb.sh

@@ -41,7 +41,6 @@ mod process_routes;
 mod process_status;
 mod process_traffic;
 mod proxy;
-mod proxy_bench;
 mod readiness;
 mod support;
 mod topology;

@@ -2,6 +2,10 @@
 //!
 //! Each proxy gets a fresh node and fake API server. A Service's only endpoint changes, and the clock stops when a new
 //! connection reaches the new one.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, dead_code)]
+
+#[path = "../tests/support/mod.rs"]
+mod support;
 
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -87,9 +91,13 @@ async fn measure(proxy: &str, services: usize) {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a measurement"]
-async fn measure_endpoint_changes() {
+#[tokio::main(worker_threads = 2)]
+async fn main() {
+    // `cargo test --benches` only checks that it builds.
+    if !std::env::args().any(|argument| argument == "--bench") {
+        return;
+    }
+
     println!("\n| Services | proxy | change, median | slowest | start | RSS | anonymous | peak RSS |");
     println!("|---|---|---|---|---|---|---|---|");
     for services in [1_000, 10_000] {
