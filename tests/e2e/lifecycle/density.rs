@@ -17,6 +17,7 @@ use lab::checks::probe::PodView;
 use lab::images::Binaries;
 use lab::install::Options;
 use lab::plan::Family;
+use lab::progress::{Look, wait_for};
 use lab::{api, demo};
 use serde_json::json;
 
@@ -25,6 +26,8 @@ const PODS: usize = 100;
 const NAMESPACES: usize = 11;
 /// The time that one connection attempt may take.
 const ATTEMPT: Duration = Duration::from_millis(10);
+/// The time left to the nodes for removing the network and the files of stopped pods.
+const CLEANUP: Duration = Duration::from_secs(10);
 
 #[test]
 fn pods_start_and_policies_open() -> Result<()> {
@@ -32,9 +35,17 @@ fn pods_start_and_policies_open() -> Result<()> {
         "density",
         |name| demo::prepare(name, 2, Family::Ipv4, Binaries::Build, &Options::default()),
         |cluster| {
+            let mut with_weir = Vec::new();
+            let mut without = Vec::new();
+            // In this order, a lab that slows down over time favors neither.
+            for (round, host_network) in [true, false, false, true].into_iter().enumerate() {
+                let times = if host_network { &mut without } else { &mut with_weir };
+                times.extend(start_pods(cluster, &format!("density-{round}"), host_network)?);
+            }
+
             let rows = [
-                ("Pod created until Ready", start_pods(cluster, "density", false)?),
-                ("Pod with `hostNetwork` created until Ready", start_pods(cluster, "control", true)?),
+                ("Pod created until Ready", Times::new(with_weir)),
+                ("Pod with `hostNetwork` created until Ready", Times::new(without)),
                 ("Policy created until a connection succeeds", open_policies(cluster)?),
             ];
             println!("\n| workload | objects | p50 s | p99 s |\n|---|---|---|---|");
@@ -48,7 +59,8 @@ fn pods_start_and_policies_open() -> Result<()> {
 }
 
 /// Creates pause pods at once, and times each between the watch events of its creation and its readiness.
-fn start_pods(cluster: &Cluster, name: &str, host_network: bool) -> Result<Times> {
+fn start_pods(cluster: &Cluster, name: &str, host_network: bool) -> Result<Vec<Duration>> {
+    let others = containers(cluster)?;
     let namespace = Namespace::create(cluster, name)?;
     let mut pods: Vec<_> = (0..PODS).map(|number| namespace.pod(&format!("p-{number}"), "")).collect();
     pods.iter_mut().for_each(|pod| pod["spec"]["hostNetwork"] = host_network.into());
@@ -76,15 +88,31 @@ fn start_pods(cluster: &Cluster, name: &str, host_network: bool) -> Result<Times
                 break;
             }
         }
-        Times::new(ready.into_values().collect())
+        ready.into_values().collect::<Vec<_>>()
     });
     let applied = namespace.apply(&pods).map(|()| reader.join());
     watch.kill()?;
     watch.wait()?;
     let times = applied?.map_err(|_| anyhow!("the watch panicked"))?;
     ensure!(times.len() == PODS, "only {} pods became ready", times.len());
+
+    // The pods leave the API at once, and stopping them would slow the next round.
     namespace.delete_pods(false)?;
+    wait_for("the nodes to stop the pods", PATIENCE * 2, || {
+        let left = containers(cluster)?.saturating_sub(others);
+        Ok(if left == 0 { Look::Ready(()) } else { Look::NotYet(format!("{left} containers are left")) })
+    })?;
+    thread::sleep(CLEANUP);
     Ok(times)
+}
+
+/// The running containers and sandboxes of all nodes.
+fn containers(cluster: &Cluster) -> Result<usize> {
+    let mut count = 0;
+    for node in cluster.nodes()? {
+        count += cluster.sh(&node, "ls /run/containerd/runc/k8s.io")?.lines().count();
+    }
+    Ok(count)
 }
 
 /// Isolates the namespaces, and then admits each to each other one, without waiting for the policies before.
