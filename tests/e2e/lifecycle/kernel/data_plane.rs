@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, SYSTEM};
 use e2e::lifecycle::with_lab;
+use e2e::manifest::Manifest;
 use e2e::servers::{eventually, start};
 use e2e::settings::{Changed, set_argument};
 use e2e::workload::Namespace;
@@ -26,17 +27,39 @@ const NGINX: &str = "master_process off; pid /dev/null; events {} \
 const QUIET: &str = "trap 'pkill -CONT -x kubelet' EXIT; pkill -STOP -x kubelet; sleep 1";
 /// Prints the CPU's busy time in ticks of 10 ms.
 const BUSY: &str = "busybox awk '{ print int(($1 - $2) * 100) }' /proc/uptime";
+/// With the MTU of the other paths.
+const VLAN: &str = "
+apiVersion: kubeovn.io/v1
+kind: ProviderNetwork
+metadata: {name: load}
+spec: {defaultInterface: eth2}
+---
+apiVersion: kubeovn.io/v1
+kind: Vlan
+metadata: {name: load}
+spec: {id: 100, provider: load}
+---
+apiVersion: kubeovn.io/v1
+kind: Subnet
+metadata: {name: load}
+spec: {vlan: load, cidrBlock: 192.0.2.0/24, excludeIps: [192.0.2.1..192.0.2.9], mtu: 1400}
+";
 
 #[test]
 fn beside_plain_routing_and_plain_ovs() -> Result<()> {
     with_lab(LAB, create, |cluster| {
         cluster.kubectl(&["-n", SYSTEM, "scale", "deployment/coredns", "--replicas=0"])?;
+        let _vlan = Manifest::apply(cluster, VLAN)?.ready()?;
         let namespace = Namespace::create(cluster, "load")?;
+        let on_vlan = || json!({ crds::keys::LOGICAL_SWITCH: "load" });
+        let underlay =
+            start(&namespace, [("vlan-client", "n1", on_vlan()), ("vlan-server", "n2", on_vlan())])?;
         let pods = start(&namespace, [("client", "n1", json!({})), ("server", "n2", json!({}))])?;
         let mut rows = Vec::new();
         for (path, ends) in [
             ("Plain routing", routed(cluster, &pods)?),
             ("Plain OVS with Geneve", bridged(cluster, &pods)?),
+            ("Weir on an underlay subnet", underlay),
             ("Weir", pods.clone()),
         ] {
             in_pod(cluster, &ends[1], &format!("echo '{NGINX}' > /run/nginx.conf"))?;
