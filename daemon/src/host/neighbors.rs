@@ -43,8 +43,9 @@ impl Neighbors {
         self.arp.get_ref().send(&tagged(frame, self.vlan))
     }
 
-    /// Tells one host who has an address. The frame is not from the owner's MAC, which may be behind another switch port.
-    pub(crate) fn tell(&self, host: Mac, address: Ipv6Addr, owner: Mac) -> io::Result<()> {
+    /// Sends an unsolicited neighbor advertisement to one host. Its source MAC is not the owner's, which may be behind
+    /// another switch port.
+    pub(crate) fn advertise(&self, host: Mac, address: Ipv6Addr, owner: Mac) -> io::Result<()> {
         let mut frame = unsolicited_neighbour_advertisement(owner.0, address);
         frame[..6].copy_from_slice(&host.0);
         frame[6..12].copy_from_slice(&self.source);

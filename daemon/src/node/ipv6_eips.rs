@@ -1,7 +1,7 @@
-//! Tells the gateway of an external network which router has a new IPv6 EIP.
+//! Sends unsolicited neighbor advertisements for new IPv6 EIPs to the gateway of their external network.
 //!
 //! OVN announces only IPv4 addresses, so the gateway would keep sending a reused address's packets to its former owner.
-//! A gateway node asks the network who has the address, and passes the answer on.
+//! A gateway node resolves the address with a neighbor solicitation, and advertises the MAC that answers.
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
@@ -117,11 +117,11 @@ async fn announce(context: &NodeContext, subnet: &SubnetView, addresses: &[Ipv6A
         owners.insert(address, mac);
     }
 
-    // Only the gateway is told, since a multicast would also visit every router of the network.
+    // Unicast to the gateway, since a multicast would be flooded to every router of the network.
     let Some(gateway) = owners.get(&IpAddr::V6(gateway)) else { return Ok(()) };
     for address in addresses {
         if let Some(owner) = owners.get(&IpAddr::V6(*address)) {
-            neighbors.tell(*gateway, *address, *owner)?;
+            neighbors.advertise(*gateway, *address, *owner)?;
         }
     }
     Ok(())
