@@ -26,8 +26,6 @@ const PODS: usize = 100;
 const NAMESPACES: usize = 11;
 /// The time that one connection attempt may take.
 const ATTEMPT: Duration = Duration::from_millis(10);
-/// The time left to the nodes for removing the network and the files of stopped pods.
-const CLEANUP: Duration = Duration::from_secs(10);
 
 #[test]
 fn pods_start_and_policies_open() -> Result<()> {
@@ -60,7 +58,7 @@ fn pods_start_and_policies_open() -> Result<()> {
 
 /// Creates pause pods at once, and times each between the watch events of its creation and its readiness.
 fn start_pods(cluster: &Cluster, name: &str, host_network: bool) -> Result<Vec<Duration>> {
-    let others = containers(cluster)?;
+    let others = containers_and_pod_folders(cluster)?;
     let namespace = Namespace::create(cluster, name)?;
     let mut pods: Vec<_> = (0..PODS).map(|number| namespace.pod(&format!("p-{number}"), "")).collect();
     pods.iter_mut().for_each(|pod| pod["spec"]["hostNetwork"] = host_network.into());
@@ -99,18 +97,22 @@ fn start_pods(cluster: &Cluster, name: &str, host_network: bool) -> Result<Vec<D
     // The pods leave the API at once, and stopping them would slow the next round.
     namespace.delete_pods(false)?;
     wait_for("the nodes to stop the pods", PATIENCE * 2, || {
-        let left = containers(cluster)?.saturating_sub(others);
-        Ok(if left == 0 { Look::Ready(()) } else { Look::NotYet(format!("{left} containers are left")) })
+        let left = containers_and_pod_folders(cluster)?.saturating_sub(others);
+        Ok(if left == 0 {
+            Look::Ready(())
+        } else {
+            Look::NotYet(format!("{left} containers and pod folders are left"))
+        })
     })?;
-    thread::sleep(CLEANUP);
     Ok(times)
 }
 
-/// The running containers and sandboxes of all nodes.
-fn containers(cluster: &Cluster) -> Result<usize> {
+/// Counts them on all nodes. The kubelet removes a pod's folder after it has stopped the sandbox and its network.
+fn containers_and_pod_folders(cluster: &Cluster) -> Result<usize> {
     let mut count = 0;
     for node in cluster.nodes()? {
-        count += cluster.sh(&node, "ls /run/containerd/runc/k8s.io")?.lines().count();
+        count +=
+            cluster.sh(&node, "ls /run/containerd/runc/k8s.io && ls /var/lib/kubelet/pods")?.lines().count();
     }
     Ok(count)
 }
