@@ -62,8 +62,13 @@ impl Figures {
         }
     }
 
-    fn print(&self) {
+    fn print(&self, has_baseline: bool) {
         for (what, values) in &self.0 {
+            if !has_baseline {
+                println!("| {what} | {} |", number(values[0]));
+                continue;
+            }
+
             let cells =
                 [Some(values[0]), values.get(1).copied(), values.get(1).map(|before| values[0] / before)];
             println!("| {what} | {} |", cells.map(|cell| cell.map(number).unwrap_or_default()).join(" | "));
@@ -83,7 +88,14 @@ pub fn run(command: Vec<String>, baseline: Option<String>, shapes: &[Shape]) -> 
         |command, is_baseline| Contender { program: Program { command, null: false }, is_baseline };
     let mut contenders = vec![contender(command, false)];
     contenders.extend(baseline.map(|command| contender(command, true)));
-    println!("| measure | Weir | baseline | ratio |\n|---|---|---|---|");
+
+    let has_baseline = contenders.len() > 1 || shapes.iter().any(|shape| matches!(shape, Shape::Northd));
+    if has_baseline {
+        println!("| measure | Weir | baseline | ratio |\n|---|---|---|---|");
+    } else {
+        println!("| measure | Weir |\n|---|---|");
+    }
+
     for shape in shapes {
         let mut figures = Figures::default();
         match shape {
@@ -93,7 +105,7 @@ pub fn run(command: Vec<String>, baseline: Option<String>, shapes: &[Shape]) -> 
             Shape::External => tenants::external(&contenders, &mut figures)?,
             Shape::Tunnels => tunnels::run(&contenders[0].program, &mut figures)?,
         }
-        figures.print();
+        figures.print(has_baseline);
     }
     Ok(())
 }
