@@ -1,5 +1,7 @@
 //! What the controller and `ovn-central` tell each other about the interconnection of clusters.
 
+use std::collections::BTreeMap;
+
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
@@ -57,4 +59,20 @@ pub struct State {
     pub refused: Vec<String>,
     /// What keeps this cluster from being connected.
     pub problems: Vec<String>,
+    /// What is routed where, once the cluster has joined.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub routing: Option<Routing>,
+}
+
+/// Which addresses belong to which zone.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Routing {
+    /// This cluster's zone.
+    pub zone: String,
+    /// The VPC that is connected.
+    pub vpc: String,
+    /// The prefixes that were learned from each other zone.
+    pub prefixes: BTreeMap<String, Vec<IpNet>>,
 }

@@ -107,6 +107,12 @@ keys! {
     SERVICE_LINK_DNS = "service_link_dns";
     /// That Vip: JSON with the link's last valid DNS addresses, and the present and former endpoints of its exports.
     SERVICE_LINK_HISTORY = "service_link_history";
+    /// Generated Vip: the EgressIP that it belongs to.
+    EGRESS_IP = "egress_ip";
+    /// The Vip of an EgressIP's address: the MAC of its next hop, once the address is in effect.
+    EGRESS_HOP = "egress_hop";
+    /// The Vip of that next hop: the node that has it.
+    EGRESS_NODE = "egress_node";
     /// Generated Service: label, the exported Service whose pods it lists.
     EXPORT_OF_LABEL = "export-of";
     /// Pod, namespace: IPPool or list of addresses.

@@ -6,8 +6,10 @@
 #[macro_use]
 mod object;
 pub mod bgp;
+pub mod egress;
 pub mod flows;
 pub mod gateway;
+pub mod global_services;
 pub mod hints;
 pub mod interconnection;
 pub mod ipsec;

@@ -6,6 +6,7 @@ mod bgp;
 mod common;
 mod dns;
 mod egress_gateway;
+mod egress_ip;
 pub(crate) mod host_firewall;
 mod ip;
 mod ippool;
@@ -25,6 +26,7 @@ pub use bgp::*;
 pub use common::*;
 pub use dns::*;
 pub use egress_gateway::*;
+pub use egress_ip::*;
 pub use host_firewall::*;
 pub use ip::*;
 pub use ippool::*;
@@ -72,6 +74,7 @@ pub const KINDS: &[KindInfo] = &[
     TenantNetwork::INFO,
     TenantNetworkClass::INFO,
     HostFirewall::INFO,
+    EgressIp::INFO,
 ];
 
 /// Facts about a kind by its plural name.

@@ -6,6 +6,7 @@
 
 mod build;
 pub(crate) mod derived;
+mod egress_ip;
 mod gateways;
 mod host_firewall;
 mod nat;
@@ -202,5 +203,6 @@ pub fn all() -> Vec<Definition> {
         tenant_network::network(),
         tenant_network::class(),
         host_firewall::definition(),
+        egress_ip::definition(),
     ]
 }

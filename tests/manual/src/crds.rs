@@ -9,9 +9,10 @@ use serde_json::Value;
 use crate::{code, table};
 
 /// Each kind with its page in `docs/tasks` and its purpose.
-const KINDS: [(&str, &str, &str); 28] = [
+const KINDS: [(&str, &str, &str); 29] = [
     ("BgpConf", "vpc-bgp", "BGP neighbors of egress gateways, or of some nodes."),
     ("DNSNameResolver", "domain-names", "The addresses of a domain name in a policy."),
+    ("EgressIP", "egress-ips", "A fixed source address for selected pods."),
     ("HostFirewall", "host-firewall", "Which connections nodes accept for themselves."),
     ("EvpnConf", "evpn", "A layer 3 VPN for egress gateways."),
     ("IP", "addresses", "Records the addresses of a pod's interface."),

@@ -25,6 +25,7 @@ pub(super) struct Unsupported {
 pub(super) const SERVED_KINDS: &[&str] = &[
     "BgpConf",
     "DNSNameResolver",
+    "EgressIP",
     "EvpnConf",
     "HostFirewall",
     "IP",

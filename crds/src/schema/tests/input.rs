@@ -93,7 +93,7 @@ fn no_refusal_prints_a_regular_expression() {
 
 #[test]
 fn firewalls_classes_and_filters_refuse_unknown_fields_at_every_level() {
-    let kinds = ["HostFirewall", "TenantNetworkClass", "BgpConf", "EvpnConf"];
+    let kinds = ["EgressIP", "HostFirewall", "TenantNetworkClass", "BgpConf", "EvpnConf"];
     let blocks = ["access", "allocation", "loadBalancer", "routeFilters", "ingressRules", "egressRules"];
     for field in fields() {
         let Some(known) = field.schema["properties"].as_object() else { continue };

@@ -21,7 +21,7 @@ fn definition(kind: &str) -> Definition {
 fn one_definition_per_kind_in_the_same_order() {
     let kinds: Vec<_> = all().iter().map(|definition| definition.info).collect();
     assert_eq!(kinds, crate::KINDS);
-    assert_eq!(kinds.len(), 28);
+    assert_eq!(kinds.len(), 29);
     for field in ["kind", "plural", "singular"] {
         let distinct: BTreeSet<_> = kinds
             .iter()
@@ -114,10 +114,11 @@ where
     }
     // Derived fields agree with their own type by construction.
     let mut spec = Value::from(definition.spec.0.clone());
-    spec["properties"]
-        .as_object_mut()
-        .unwrap()
-        .retain(|_, field| field.get(super::derived::DERIVED).is_none());
+    // The derived fields of Kube-OVN's kinds are in a second type.
+    let fields = spec["properties"].as_object_mut().unwrap();
+    if fields.values().any(|field| field.get(super::derived::DERIVED).is_none()) {
+        fields.retain(|_, field| field.get(super::derived::DERIVED).is_none());
+    }
     compare::<K::Spec>(&spec, "spec");
     match &status {
         Some(status) => compare::<K::Status>(status, "status"),
@@ -180,6 +181,7 @@ fn add_node(schema: &mut Value) {
 #[case(check::<crate::TenantNetwork>)]
 #[case(check::<crate::TenantNetworkClass>)]
 #[case(check::<crate::HostFirewall>)]
+#[case(check::<crate::EgressIp>)]
 fn type_and_schema_agree(#[case] check: fn()) {
     check();
 }
