@@ -247,6 +247,15 @@
       spec: {type: LoadBalancer, clusterIPs: [10.96.$H.$L], ports: [{port: 80}]}
   edit: {spec: {ports: [{port: 81}]}}
 
+- name: EgressIP
+  shared:
+    - {kind: Subnet, metadata: {name: pool}, spec: {provider: pool.kube-system, cidrBlock: 12.0.0.0/16}}
+  each:
+    - kind: EgressIP
+      metadata: {name: a$N}
+      spec: {pool: pool, namespaceSelector: {matchLabels: {team: t$N}}}
+  edit: {spec: {destinationCIDRs: [203.0.113.0/24]}}
+
 - name: DNSNameResolver
   each: [{kind: DNSNameResolver, metadata: {name: a$N}, spec: {name: a$N.example.com.}}]
   edit: {status: {resolvedNames: [{dnsName: a$N.example.com., resolvedAddresses: [{ip: 192.0.2.1}]}]}}

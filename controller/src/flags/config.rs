@@ -39,6 +39,13 @@ impl Flags {
             let problem = "flow records need connection tracking".to_owned();
             return Err(invalid("--enable-stateless-pods", problem, "turn one of them off"));
         }
+        let probe_sources = self.values.probe_source_ips.trim();
+        if !probe_sources.is_empty() {
+            let ips = crds::net::parse_dual_ips(probe_sources).map_err(|error| {
+                invalid("--probe-source-ips", error.to_string(), "give one address per family")
+            })?;
+            config.probe_sources = ips.iter().collect();
+        }
         let shards = self.values.service_shards.trim();
         config.automatic_shards = shards.eq_ignore_ascii_case("auto");
         if !config.automatic_shards {

@@ -177,6 +177,8 @@ flags! {
       "Record this share of the allowed connections, 1 to 100. Defaults to env WEIR_FLOW_SAMPLE_PERCENT, or 100 (Weir only)"),
     enable_stateless_pods: Bool = (FEAT, "enable-stateless-pods", "false", Active,
       "Skip connection tracking between pods of one subnet that no policy, security group or Service selects (Weir only)"),
+    probe_source_ips: Text = (FEAT, "probe-source-ips", "", Active,
+      "The source addresses, one per family, that a service mesh gives the kubelet's probes. NetworkPolicies admit them (Weir only)"),
     webhook_port: Text = (FEAT, "webhook-port", "", Active,
       "Serve the admission webhook on this port. Defaults to env WEIR_WEBHOOK_PORT (Weir only)"),
     webhook_route: Text = (FEAT, "webhook-route", "", Active,

@@ -1,8 +1,8 @@
 //! Detects unreachable gateway nodes long before Kubernetes marks them NotReady.
 //!
 //! The controller probes the join addresses of the gateway nodes of centralized subnets that list at least
-//! two, of the nodes of replicated NAT and egress gateways, and of those of service links. A probe is a TCP
-//! connect, which needs no raw socket and counts a reset as a reply.
+//! two, of the nodes of replicated NAT and egress gateways, and of those of service links and EgressIPs. A probe is
+//! a TCP connect, which needs no raw socket and counts a reset as a reply.
 //!
 //! Two rules prevent false positives. A node is marked unreachable only if it or another remote node has
 //! replied before, since a firewall may drop all probes. A round in which nothing replies, not even the join
@@ -39,7 +39,7 @@ const ROUND: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_millis(900);
 /// Consecutive failures after which a node is unreachable.
 const MISSES: u32 = 3;
-/// The same for a node that carries service links.
+/// The same for a node that carries service links or EgressIPs.
 const LINK_MISSES: u32 = 2;
 /// Consecutive successes after which it is reachable again.
 const HITS: u32 = 2;

@@ -32,7 +32,7 @@ static ALLOCATOR: &StatsAlloc<std::alloc::System> = &INSTRUMENTED_SYSTEM;
 /// Examples that can exist side by side. A namespace follows the file whose objects name none.
 const SETS: [&str; 5] = [
     "addresses bgp domain-names flows gateways host-firewall load-balancer network-policy network-policy-allow \
-     admin-policy node-port qos racks services subnets vpcs",
+     admin-policy node-port qos racks services subnets vpcs egress-ip http-rules",
     "tenants/0-network tenants/1-dns tenants/2-red tenants/3-blue tenants/4-egress gateway-bfd \
      tenant-networks/administrator tenant-networks/tenant:alpha tenant-networks/tenant:beta",
     "vpc-bgp/0-network vpc-bgp/1-red vpc-bgp/2-blue evpn",

@@ -26,6 +26,7 @@
 //! | vpc_dns | Deployment and SwitchLBRule |
 //! | nat | NAT rows and load balancers of OvnFip, OvnSnatRule and OvnDnatRule |
 //! | gateway | workload, ConfigMap and policies of a NAT or egress gateway; status of its rules |
+//! | egress_ip | Vips, address sets and router policies of an EgressIP |
 //! | bgp_conf | events about a BgpConf or an EvpnConf |
 //! | domain_names | the DNSNameResolvers of a cluster-wide policy, and their address sets |
 //! | host_firewall | the condition of a HostFirewall |
@@ -42,6 +43,7 @@ pub(crate) mod bandwidth;
 mod bgp_conf;
 mod cluster_dns;
 pub(crate) mod dhcp;
+mod egress_ip;
 mod eip;
 pub(crate) mod gateway;
 mod generated;
@@ -50,6 +52,7 @@ mod host_firewall;
 mod interconnection;
 mod ip;
 mod ippool;
+mod layer2;
 mod lb_rule;
 mod lookup;
 pub mod meters;
@@ -62,6 +65,7 @@ mod other;
 pub(crate) mod own_node;
 mod pod;
 mod policies;
+mod probe_sources;
 mod provider;
 mod quota;
 mod report;
@@ -197,6 +201,7 @@ fn object(view: &dyn view::View, found: &Object) -> Facts {
         Object::TenantNetworkClass(class) => tenant_network::class::compile(view, class, facts),
         Object::DnsNameResolver(resolver) => domain_names::addresses(view, resolver, facts),
         Object::HostFirewall(firewall) => host_firewall::compile(view, firewall, facts),
+        Object::EgressIp(egress) => egress_ip::compile(view, egress, facts),
         Object::BgpConf(conf) => bgp_conf::compile(conf, facts),
         Object::EvpnConf(conf) => bgp_conf::evpn(conf, facts),
         _ => {}

@@ -10,7 +10,7 @@ use crds::{keys, names};
 use ovsdb::Value;
 use serde_json::json;
 
-use super::{balancer, own_node, rows};
+use super::{balancer, egress_ip, own_node, probe_sources, rows};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::io::Config;
@@ -59,10 +59,11 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         facts.keeps.push(Keep::Marked(Table::Acl, "parent", names::node_group(name).into()));
         return facts;
     };
-    join_port(&config.node_switch, &allocation, &mut facts);
+    join_port(&config.node_switch, &allocation, egress_ip::hop::of_node(view, name), &mut facts);
     to_node(&config.cluster_router, name, &node, &allocation, &mut facts);
     to_local_dns(config, name, &allocation, &mut facts);
     own_node::allow(view, name, own_node::addresses(&node, &allocation).iter(), &mut facts);
+    probe_sources::admit(view, name, &allocation, &mut facts);
     pod_egress(&config.cluster_router, name, &allocation, &mut facts);
     object_fields(&object, &node, &join, &allocation, &mut facts);
     facts
@@ -91,11 +92,11 @@ fn conflicts(overlays: &[Overlay], object: &ObjectRef, node: &NodeView, facts: &
     }
 }
 
-fn join_port(switch: &str, allocation: &Allocation, facts: &mut Facts) {
+fn join_port(switch: &str, allocation: &Allocation, next_hops: Vec<String>, facts: &mut Facts) {
     let parent = RowKey::new(Table::LogicalSwitch, switch);
     rows::named(Table::LogicalSwitchPort, &allocation.port, parent, "ports")
         .whole("type", Value::string(""))
-        .whole("addresses", Value::strings([rows::port_address(allocation)]))
+        .whole("addresses", Value::strings([rows::port_address(allocation)].into_iter().chain(next_hops)))
         .whole("port_security", Value::empty_set())
         .ids(&[("ls", switch)])
         .add(facts);

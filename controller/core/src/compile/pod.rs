@@ -210,7 +210,7 @@ fn interface(
             rows::warning(facts, object, &pod.uid, "ValidatePodNetworkFailed", &problem);
         }
         if known(serving) {
-            let hops = north_gateway(view, nic, &subnet, &allocation, facts);
+            let hops = north_gateway(view, object, nic, &subnet, &allocation, facts);
             let own = hops > 0 && hops == allocation.ips().count();
             rerouted |= hops > 0;
             memberships(view.config(), serving, &subnet, &allocation, own, facts);
@@ -331,6 +331,7 @@ fn external_ids(config: &Config, subnet: &SubnetView, ids: &[(&str, &str)]) -> C
 /// Returns their number.
 fn north_gateway(
     view: &dyn View,
+    object: &ObjectRef,
     nic: &Nic<'_>,
     subnet: &SubnetView,
     allocation: &Allocation,
@@ -339,6 +340,13 @@ fn north_gateway(
     let text = nic.serving.requests.get(keys::NORTH_GATEWAY).map_or("", |text| text.trim());
     let default = nic.provider == keys::DEFAULT_PROVIDER && *subnet.spec.vpc == *view.config().cluster_router;
     let Some(hops) = port_options::north_gateway(text).ok().filter(|_| default) else { return 0 };
+    if let Some(hop) = hops.iter().find(|hop| super::egress_ip::hop::is_next_hop(view, *hop)) {
+        let message =
+            format!("annotation {} has no effect: {hop} belongs to an EgressIP", keys::NORTH_GATEWAY);
+        rows::warning(facts, object, &nic.serving.uid, rows::NO_EFFECT, &message);
+        return 0;
+    }
+
     let mut count = 0;
     for ip in allocation.ips() {
         if let Some(hop) = hops.iter().find(|hop| hop.is_ipv4() == ip.is_ipv4()) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::acl::Direction;
 use super::admin_policy::{self, Part};
-use super::{gateway, peer_sets, policy, policy_gaps, revocation, rows, steering};
+use super::{egress_ip, gateway, peer_sets, policy, policy_gaps, revocation, rows, steering};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::isolation::OVER_BUDGET;
@@ -23,7 +23,7 @@ pub(super) struct Port<'a> {
     pub(super) grouped: bool,
 }
 
-/// Adds the memberships of one interface. Returns whether an egress gateway selects it.
+/// Adds the memberships of one interface. Returns whether an egress gateway or an EgressIP selects it.
 pub(super) fn join(
     view: &dyn View,
     (pod, uid): (&ObjectRef, &Arc<str>),
@@ -32,6 +32,7 @@ pub(super) fn join(
 ) -> bool {
     let (stores, config, mut gateways) = (view.stores(), view.config(), Vec::new());
     let memberships = stores.memberships(&pod.namespace, &pod.name);
+    let mut egress_ips = Vec::new();
     let mut unshared = None;
     let mut enter = |selector: &PodSelector, port: Option<u16>, domains: &[&str], facts: &mut Facts| {
         if let Some(problem) = port.and_then(|port| unshared_port(view, pod, selector, port)) {
@@ -58,6 +59,7 @@ pub(super) fn join(
     for (target, port) in memberships.iter().filter(|(target, _)| target.selector.covers(provider)) {
         match &target.owner {
             Some(owner) if owner.kind == Kind::VpcEgressGateway => gateways.push(owner),
+            Some(owner) if owner.kind == Kind::EGRESS_IP => egress_ips.push(owner),
             Some(owner) if owner.kind == Kind::NetworkPolicy && config.enable_np => {
                 policy_gaps::underlay(view, owner, provider, &allocation.subnet, facts);
                 let groups = policy::port_groups(view, owner);
@@ -93,7 +95,13 @@ pub(super) fn join(
         let message = format!("the egress gateway that selects this pod has no effect: {}", problem.message);
         rows::warning(facts, pod, uid, rows::NO_EFFECT, &message);
     }
-    steered
+
+    let addresses = allocation.ips().chain(vips.iter().copied());
+    let joined = egress_ip::pods::join(view, &egress_ips, &allocation.subnet, addresses, facts);
+    if let Some(message) = joined.warning.filter(|_| provider == crds::keys::DEFAULT_PROVIDER) {
+        rows::warning(facts, pod, uid, rows::NO_EFFECT, &message);
+    }
+    steered || joined.is_steered
 }
 
 /// Why a selector of several namespaces does not see a pod's named port.

@@ -1,5 +1,6 @@
 //! The core's configuration.
 
+use std::net::IpAddr;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -35,6 +36,8 @@ pub struct Config {
     pub stateless_pods: bool,
     /// `WEIR_IMAGE_PULL_SECRETS`: the Secrets that generated pods name, each in its own namespace.
     pub pull_secrets: Vec<String>,
+    /// `--probe-source-ips`.
+    pub probe_sources: Vec<IpAddr>,
 }
 
 impl Deref for Config {

@@ -215,6 +215,7 @@ kinds! {
         HOST_FIREWALL = HostFirewall;
         BGP_CONF = BgpConf;
         EVPN_CONF = EvpnConf;
+        EGRESS_IP = EgressIp;
     }
 }
 

@@ -58,6 +58,8 @@ pub(crate) enum Link {
     BlockIn(Arc<str>),
     /// The namespace that has such a block.
     BlockOf(Arc<str>),
+    /// The node of a Vip that is an EgressIP's next hop.
+    EgressNode(Arc<str>),
     /// A name in OVN, where dashes and dots are the same.
     DotForm(Arc<str>),
     // The constants and functions below describe the remaining variants.
@@ -283,6 +285,9 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
         Object::Vip(vip) if vip.spec.r#type == "switch_lb_vip" && !vip.spec.attach_subnets.is_empty() => {
             let ips = [&vip.spec.v4_ip, &vip.spec.v6_ip].into_iter().filter_map(|ip| ip.trim().parse().ok());
             links.extend(ips.map(Link::AttachedVip));
+        }
+        Object::Vip(_) => {
+            links.extend(meta.annotations.get(keys::EGRESS_NODE).cloned().map(Link::EgressNode))
         }
         Object::TenantNetwork(_) => links.push(of_namespace(&meta.namespace)),
         _ => {}

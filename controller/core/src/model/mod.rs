@@ -6,6 +6,7 @@ pub mod config;
 pub(crate) mod cost;
 pub mod decode;
 pub(crate) mod dependencies;
+pub(crate) mod egress_ip;
 pub(crate) mod host_addresses;
 pub mod io;
 pub mod isolation;

@@ -95,6 +95,8 @@ pub const OWN_REASONS: &[&str] = &[
     "LoadBalancerNotAnnounced",
     // A Service with a sharing key cannot have another's address.
     "LoadBalancerNotShared",
+    // No node can have the address of an EgressIP.
+    "NoEligibleNode",
     // A TenantNetworkClass does not allow a network.
     "NotAllowed",
     "QuotaExceeded",

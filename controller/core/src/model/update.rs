@@ -49,10 +49,11 @@ impl Decoded {
         }
     }
 
-    /// For the Vip of a service link, the node that carries the link.
+    /// For the Vip of a service link or of an EgressIP's next hop, the node that carries it.
     pub fn link_node(&self) -> Option<Arc<str>> {
         let Object::Vip(vip) = &self.0 else { return None };
-        vip.meta.annotations.get(crds::keys::SERVICE_LINK_NODE).cloned()
+        let annotation = |key| vip.meta.annotations.get(key).cloned();
+        annotation(crds::keys::SERVICE_LINK_NODE).or_else(|| annotation(crds::keys::EGRESS_NODE))
     }
 
     /// Shares unchanged strings with the previous version, to save memory.

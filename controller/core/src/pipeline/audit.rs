@@ -103,6 +103,10 @@ impl Seen<'_> {
     /// Whether this is traffic with the pod's own node that no NetworkPolicy denies.
     fn is_exempt(&self) -> bool {
         let ip = &self.remote().ip;
+        if !self.egress && self.world.config.probe_sources.contains(ip) {
+            return true;
+        }
+
         let Some(node) = self.world.node_view(self.node) else { return false };
         let Some(join) = ends::held(self.world, &crds::names::node_port(self.node)) else { return false };
         let is_own = own_node::addresses(&node, &join).iter().any(|own| own == *ip);

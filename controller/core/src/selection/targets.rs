@@ -1,6 +1,7 @@
 //! The selectors of each kind of object.
 
 use super::Target;
+use crate::model::egress_ip::EgressSettings;
 use crate::model::labels::Labels;
 use crate::model::selector::{PodSelector, Scope};
 use crate::model::watched::Object;
@@ -23,6 +24,9 @@ pub(crate) fn targets(object: &Object) -> Vec<Target> {
                 ..PodSelector::all()
             });
             selectors.map(own).collect()
+        }
+        Object::EgressIp(egress) => {
+            EgressSettings::in_effect(egress).map(|settings| own(settings.pods)).into_iter().collect()
         }
         _ => Vec::new(),
     }

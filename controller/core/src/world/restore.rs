@@ -251,7 +251,9 @@ impl World {
     }
 
     fn of_row(&self, row: &PortRow) -> Option<Allocation> {
-        let mut words = row.addresses.first()?.split_ascii_whitespace();
+        // A node's port also has the next hops of its EgressIPs.
+        let own = row.addresses.iter().min_by_key(|entry| entry.starts_with(crds::egress::HOP_MAC_PREFIX))?;
+        let mut words = own.split_ascii_whitespace();
         let mac = words.next().filter(|word| mac::parse(word).is_some())?;
         let ips = words.collect::<Vec<_>>().join(",");
         let allocation = self.recorded(&row.name, &row.switch, &ips, mac)?;

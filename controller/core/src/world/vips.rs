@@ -218,6 +218,9 @@ impl World {
         if GeneratedFor::of(&vip.meta).is_some() {
             return refuse(format!("annotation {}: Vip {name} belongs to a Service", keys::VIP));
         }
+        if vip.meta.annotations.contains_key(keys::EGRESS_IP) {
+            return refuse(format!("annotation {}: Vip {name} belongs to an EgressIP", keys::VIP));
+        }
         let subnet: Arc<str> = subnet_of(vip).into();
         if let Some(user) = self.vips.used_by.get(name).filter(|user| *user != port) {
             return Err(Error::Conflict { subnet, address: format!("Vip {name}"), holder: user.clone() });
@@ -406,7 +409,7 @@ impl World {
                 (v4, v6)
             }
         };
-        if GeneratedFor::of(&vip.meta).is_some() {
+        if GeneratedFor::of(&vip.meta).is_some() || vip.meta.annotations.contains_key(keys::EGRESS_IP) {
             let text = |key| vip.meta.annotations.get(key).filter(|text| !text.is_empty());
             request = request.with_annotations(None, None, text(keys::IP_FAMILY).map(|text| &**text))?;
             request.avoid =

@@ -10,6 +10,7 @@ use crate::compile::view::View;
 use crate::compile::{rows, steering};
 use crate::model::host_addresses;
 use crate::model::links::Link;
+use crate::model::strings::StringMap;
 use crate::model::watched::{Node, Parsed, ServiceSpec};
 
 /// The default VPC and its peers, all Services, the nodes, and the servers that control them.
@@ -43,4 +44,10 @@ pub(in crate::compile) fn default_subnets(view: &dyn View) -> Vec<IpNet> {
 pub(in crate::compile) fn api_addresses(view: &dyn View) -> Vec<IpNet> {
     let slices = view.stores().endpoints(&"default".into(), &"kubernetes".into());
     slices.iter().flat_map(|slice| &slice.endpoints).map(|endpoint| endpoint.ip.into()).collect()
+}
+
+/// Whether a node has the usual labels of those that run controllers. A controller that fails together with a service
+/// link or an EgressIP cannot move it.
+pub(in crate::compile) fn runs_controllers(labels: &StringMap) -> bool {
+    ["kube-ovn/role", "node-role.kubernetes.io/control-plane"].iter().any(|label| labels.contains_key(label))
 }

@@ -9,7 +9,7 @@ use super::settings;
 use crate::compile::acl::{Addresses, Direction, Rule};
 use crate::compile::service_link::{clients, filters, outside};
 use crate::compile::view::View;
-use crate::compile::{own_node, rows, steering};
+use crate::compile::{own_node, probe_sources, rows, steering};
 use crate::model::compiled::{Facts, RowKey, Table};
 use crate::model::projected::{AllocationStatus, SharedUnit};
 
@@ -29,6 +29,9 @@ pub(in crate::compile) fn compile(view: &dyn View, name: &str, facts: &mut Facts
     }
     let rule = Rule { sources: vec![admitted], ..Rule::default() };
     isolation::pass_rule(&segment, Direction::Ingress, GRANT, &rule, facts);
+    for source in &view.config().probe_sources {
+        isolation::pass(&segment, Direction::Ingress, GRANT, &probe_sources::matching(source), facts);
+    }
 
     if !routed.external_clients.is_empty() {
         admit_external_clients(view, &segment, &routed, facts);

@@ -8,15 +8,14 @@ use crds::net::DualIps;
 
 use super::Service;
 use super::pools::Pool;
+use crate::compile::layer2;
 use crate::model::links::{self, Link};
 use crate::model::strings::digest;
-use crate::model::watched::{Meta, Node, Vip};
+use crate::model::watched::{Node, Vip};
 
 pub(super) const NOT_ANNOUNCED: &str = "LoadBalancerNotAnnounced";
 /// Kubernetes' label for nodes that must not receive a load balancer's traffic.
 const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
-/// One node answers ARP, and the others watch it.
-const LAYER2_NODES: usize = 3;
 
 #[derive(Default)]
 pub(super) struct Announcers {
@@ -27,11 +26,6 @@ pub(super) struct Announcers {
     pub(super) vpc: Option<Arc<str>>,
     /// While the addresses may be another host's: the nodes that check them.
     pub(super) probers: Option<Vec<Arc<str>>>,
-}
-
-/// The place of a node in an annotation that lists nodes.
-fn position(meta: &Meta, key: &str, node: &str) -> Option<usize> {
-    meta.annotations.get(key)?.split(',').position(|listed| listed == node)
 }
 
 impl Service<'_> {
@@ -50,13 +44,8 @@ impl Service<'_> {
                 "an address in subnet {subnet} or the interface in the {}",
                 pool.settings.interface().source()
             );
-            let (able, unable) = (links::layer2_nodes(subnet), links::layer2_nodes(&format!("!{subnet}")));
-            // The daemons look for their interfaces once the subnet has its first address.
-            if [&able, &unable]
-                .into_iter()
-                .any(|it| self.view.stores().linked::<Node>(it.clone()).next().is_some())
-            {
-                all.layer2 = self.eligible(pool, able, ("ARP", &needs));
+            if layer2::is_surveyed(self.view, subnet) {
+                all.layer2 = self.eligible(pool, links::layer2_nodes(subnet), ("ARP", &needs));
             }
             self.order(&mut all.layer2);
         }
@@ -67,28 +56,12 @@ impl Service<'_> {
         all
     }
 
-    /// Chooses the nodes for ARP. The node that answers comes first, since a move resets connections.
+    /// Chooses the nodes for ARP.
     fn order(&self, nodes: &mut Vec<Arc<str>>) {
-        let stores = self.view.stores();
-        let vip = stores.named::<Vip>(&self.vip_name());
+        let vip = self.view.stores().named::<Vip>(&self.vip_name()).map(|vip| &vip.meta);
         // The digest spreads the Services over the nodes.
-        nodes.sort_by_cached_key(|node| {
-            let listed = vip.and_then(|vip| position(&vip.meta, keys::LAYER2_NODES, node));
-            (listed.unwrap_or(usize::MAX), digest(&(&self.spec.uid, node)))
-        });
-        nodes.truncate(LAYER2_NODES);
-        let replaces = |node: &str, other: &str| {
-            stores
-                .named::<Node>(node)
-                .is_some_and(|node| position(&node.meta, keys::LOAD_BALANCER_REPLACES, other).is_some())
-        };
-        // Two nodes that each report the other keep their order.
-        let has_taken_over = |at: &usize| {
-            nodes[..*at].iter().all(|ahead| replaces(&nodes[*at], ahead) && !replaces(ahead, &nodes[*at]))
-        };
-        if let Some(at) = (1..nodes.len()).rfind(has_taken_over) {
-            nodes[..=at].rotate_right(1);
-        }
+        nodes.sort_by_cached_key(|node| (layer2::rank(vip, node), digest(&(&self.spec.uid, node))));
+        layer2::shortlist(self.view, nodes);
     }
 
     /// Those of the linked nodes that can serve the Service. An event names what they lack.

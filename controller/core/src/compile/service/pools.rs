@@ -1,4 +1,4 @@
-//! The Subnets and IPPools from which LoadBalancer Services get addresses.
+//! The Subnets and IPPools from which LoadBalancer Services and EgressIPs get addresses.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -19,10 +19,10 @@ use crate::model::watched::{Meta, Node, Object};
 #[derive(Clone)]
 pub(in crate::compile) struct Pool<'a> {
     object: &'a Object,
-    pub(super) subnet_name: Arc<str>,
+    pub(in crate::compile) subnet_name: Arc<str>,
     subnet: Arc<SubnetView>,
     pub(super) modes: Modes,
-    pub(super) settings: PoolSettings<'a>,
+    pub(in crate::compile) settings: PoolSettings<'a>,
 }
 
 /// The settings of a Subnet or IPPool that are in effect.
@@ -54,7 +54,7 @@ pub(super) fn of_provider<'a>(view: &'a dyn View, provider: &str) -> Vec<Pool<'a
 }
 
 /// The pool that a Vip has its address from, designated or not.
-pub(super) fn of_vip<'a>(view: &'a dyn View, vip: &Meta, subnet: &Arc<str>) -> Option<Pool<'a>> {
+pub(in crate::compile) fn of_vip<'a>(view: &'a dyn View, vip: &Meta, subnet: &Arc<str>) -> Option<Pool<'a>> {
     let reference = match vip.annotations.get(keys::IP_POOL).filter(|name| !name.is_empty()) {
         Some(pool) => ObjectRef::cluster(Kind::IpPool, pool.clone()),
         None => ObjectRef::cluster(Kind::Subnet, subnet.clone()),
@@ -85,12 +85,12 @@ impl<'a> Pool<'a> {
         self.object.meta()
     }
 
-    pub(super) fn reference(&self) -> ObjectRef {
+    pub(in crate::compile) fn reference(&self) -> ObjectRef {
         self.object.reference()
     }
 
     /// Its name, if it is an IPPool.
-    pub(super) fn ip_pool(&self) -> Option<&'a Arc<str>> {
+    pub(in crate::compile) fn ip_pool(&self) -> Option<&'a Arc<str>> {
         matches!(self.object, Object::IpPool(_)).then_some(&self.meta().name)
     }
 
@@ -134,7 +134,7 @@ impl<'a> Pool<'a> {
     }
 
     /// Whether it gives new addresses.
-    pub(super) fn is_open(&self, view: &dyn View) -> bool {
+    pub(in crate::compile) fn is_open(&self, view: &dyn View) -> bool {
         let subnet = view.stores().object(&ObjectRef::cluster(Kind::Subnet, self.subnet_name.clone()));
         let mut objects = subnet.into_iter().chain([self.object]);
         objects.all(|object| object.meta().deleting_at.is_none() && !settings(view, object).is_closed())
@@ -142,7 +142,7 @@ impl<'a> Pool<'a> {
             && self.ip_pool().is_none_or(|name| view.ippool(name).is_some_and(|pool| pool.invalid.is_none()))
     }
 
-    pub(super) fn has(&self, family: Family) -> bool {
+    pub(in crate::compile) fn has(&self, family: Family) -> bool {
         let nets = net::parse_dual_cidrs(&self.subnet.spec.cidr_block).unwrap_or_default();
         let listed = match self.object {
             Object::IpPool(pool) => {
@@ -154,7 +154,7 @@ impl<'a> Pool<'a> {
     }
 
     /// Whether an address is one that it could give, once that is free. `excluded` admits those in `excludeIps`.
-    pub(super) fn contains(&self, view: &dyn View, ip: IpAddr, excluded: bool) -> bool {
+    pub(in crate::compile) fn contains(&self, view: &dyn View, ip: IpAddr, excluded: bool) -> bool {
         let spec = &self.subnet.spec;
         let reserved = spec.exclude_ips.iter().filter(|_| !excluded).chain(&spec.vips);
         net::parse_dual_cidrs(&spec.cidr_block).is_ok_and(|nets| nets.contains(&ip))

@@ -5,14 +5,12 @@ use std::sync::Arc;
 use crds::spec::ServiceLink;
 
 use super::{Link, address};
+use crate::compile::lookup::cluster;
 use crate::compile::report::{Outcome, Problem, problem};
 use crate::compile::view::View;
 use crate::model::labels::Labels;
 use crate::model::strings::digest;
 use crate::model::watched::Node;
-
-/// The usual labels of the nodes that run controllers. A controller that fails together with a link cannot move it.
-const CENTRAL: [&str; 2] = ["kube-ovn/role", "node-role.kubernetes.io/control-plane"];
 
 pub(super) struct Host {
     pub(super) node: Arc<str>,
@@ -55,7 +53,7 @@ pub(super) fn choose(link: &Link<'_>) -> Outcome<Host> {
             node: name.clone(),
             chassis: node.chassis.clone()?,
             works: node.ready && !node.silent,
-            central: CENTRAL.iter().any(|label| labels.contains_key(label)),
+            central: cluster::runs_controllers(labels),
             selected,
         })
     };

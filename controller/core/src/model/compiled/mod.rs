@@ -49,6 +49,7 @@ impl RowKey {
                 if [SELECTOR_SET, BLOCKED_SET, CLUSTER_IP_SET, LINK_SET, VIP_SET]
                     .iter()
                     .any(|set| self.key.starts_with(set))
+                    || crds::egress::owner_of_set(&self.key).is_some()
                     || (self.key.starts_with(SECURITY_GROUP) && self.key.contains(".associated.v")) =>
             {
                 Some("addresses")

@@ -315,6 +315,7 @@ pub type Vlan = Custom<crds::VlanSpec, crds::VlanStatus>;
 pub(crate) type TenantNetwork = Custom<crds::TenantNetworkSpec, crds::TenantNetworkStatus>;
 pub(crate) type TenantNetworkClass = Custom<crds::TenantNetworkClassSpec, crds::TenantNetworkClassStatus>;
 pub(crate) type DnsNameResolver = Custom<crds::DnsNameResolverSpec, crds::DnsNameResolverStatus>;
+pub(crate) type EgressIp = Custom<crds::EgressIpSpec, crds::EgressIpStatus>;
 pub(crate) type HostFirewall = Custom<crds::HostFirewallSpec, crds::HostFirewallStatus>;
 pub(crate) type BgpConf = Custom<Extended<crds::BgpConfSpec, BgpConfFields>, crds::NoStatus>;
 pub(crate) type EvpnConf = Custom<Extended<crds::EvpnConfSpec, EvpnConfFields>, crds::NoStatus>;
@@ -446,6 +447,7 @@ impl Object {
             (Self::DnsNameResolver(a), Self::DnsNameResolver(b)) => a.status == b.status,
             // This one records consents.
             (Self::TenantNetwork(a), Self::TenantNetwork(b)) => a.status == b.status,
+            (Self::EgressIp(a), Self::EgressIp(b)) => a.status.accepted_spec == b.status.accepted_spec,
             (Self::Subnet(a), Self::Subnet(b)) => {
                 same_added::<PoolFields>(&a.status.accepted_spec, &b.status.accepted_spec)
             }

@@ -3,6 +3,7 @@
 
 mod backups;
 mod bgp;
+mod egress_ips;
 mod gateway_options;
 mod gateways;
 mod lb_rules;

@@ -1,0 +1,112 @@
+//! An EgressIP.
+//!
+//! Router policies send its pods' traffic to a next hop in the join subnet. The node whose port has that next hop
+//! recognizes the packets by their destination MAC and translates them, so no node needs a list of pods.
+
+mod addresses;
+pub(super) mod hop;
+mod placement;
+pub(super) mod pods;
+mod policies;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use serde_json::json;
+
+use self::addresses::Addresses;
+use super::generated::Generated;
+use super::report::{self, Outcome, invalid};
+use super::rows;
+use crate::compile::view::View;
+use crate::model::compiled::{Facts, Fields, Gate, Kind};
+use crate::model::egress_ip::EgressSettings;
+use crate::model::validate::accepted::{self, STAYS_IN_EFFECT};
+use crate::model::watched::{EgressIp, Meta};
+
+const VIP_PREFIX: &str = "weir-egress-";
+
+struct Egress<'a> {
+    view: &'a dyn View,
+    meta: &'a Meta,
+    settings: EgressSettings,
+}
+
+impl Egress<'_> {
+    fn vip_name(&self, suffix: &str) -> String {
+        format!("{VIP_PREFIX}{}-{suffix}", self.meta.name)
+    }
+}
+
+/// What is in effect.
+#[derive(Default)]
+struct Served {
+    ips: Vec<IpAddr>,
+    node: Option<Arc<str>>,
+    /// The next hop of each family that has an address and a node.
+    hops: Vec<IpAddr>,
+}
+
+pub(super) fn compile(view: &dyn View, object: &EgressIp, facts: &mut Facts) {
+    if object.meta.deleting_at.is_some() {
+        return;
+    }
+
+    let settings = EgressSettings::in_effect(object);
+    let mut outcome = match EgressSettings::of(object) {
+        _ if view.config().secondary => invalid("an EgressIP needs Weir to be the primary CNI"),
+        Err(error) if settings.is_some() => invalid(format!("{error}. {STAYS_IN_EFFECT}")),
+        Err(error) => invalid(error),
+        Ok(_) => Ok(()),
+    };
+    if outcome.is_ok() {
+        let record = Fields::AcceptedSpec(accepted::record(&object.spec));
+        rows::kube(facts, &report::reference(object), &object.meta.uid, Gate::Now, record);
+    }
+
+    let mut served = Served::default();
+    if let Some(settings) = settings.filter(|_| !view.config().secondary) {
+        let egress = Egress { view, meta: &object.meta, settings };
+        let serving = serve(&egress, Generated::new(view, object), &mut served, facts);
+        policies::add(&egress, &served.hops, facts);
+
+        let effect = if served.hops.is_empty() {
+            "the pods' traffic is dropped"
+        } else {
+            "the pods keep their address"
+        };
+        outcome = outcome.and(serving.map_err(|problem| {
+            let message = format!("{}; {effect}", problem.message);
+            problem.reworded(&message)
+        }));
+    }
+
+    let status = json!({ "egressIPs": served.ips, "node": report::text(served.node) });
+    report::status(facts, object, &outcome, status);
+}
+
+/// States the Vips, and fills in what works in spite of any problem.
+fn serve(
+    egress: &Egress<'_>,
+    mut generated: Generated<'_>,
+    served: &mut Served,
+    facts: &mut Facts,
+) -> Outcome {
+    report::readable(egress.view, &[Kind::Vip, Kind::IpPool])?;
+
+    let addresses = Addresses::choose(egress);
+    let placed = addresses.pool().map_or(Ok(Vec::new()), |pool| placement::nodes(egress, pool));
+    let nodes = placed.as_deref().unwrap_or_default();
+
+    let hop = hop::allocate(egress, nodes, &mut generated, facts)?;
+    addresses.state(egress, &hop::mac(&hop), nodes, &mut generated, facts)?;
+    generated.prune(facts);
+
+    served.ips = addresses.ips();
+    served.node = nodes.first().cloned();
+    if served.node.is_some() {
+        let has_address = |hop: &IpAddr| served.ips.iter().any(|ip| ip.is_ipv4() == hop.is_ipv4());
+        served.hops = hop.ips().filter(has_address).collect();
+    }
+    addresses.outcome.and(placed.map(drop))
+}
