@@ -3,16 +3,21 @@
 use super::firewall::{NftTable, Result, Tools};
 use super::netlink::Netfilter;
 
-/// A table of the family `inet` that is restored after any change by others.
+/// A table that is restored after any change by others.
 #[derive(Default)]
 pub(crate) struct KeptTable(Option<NftTable>);
 
 impl KeptTable {
-    /// Runs the script that replaces the table, unless the table equals it. Returns whether it wrote.
+    /// Runs the script that replaces a table of the family `inet`, unless the table equals it. Returns whether it wrote.
     pub(crate) async fn ensure(&mut self, name: &str, script: &str) -> anyhow::Result<bool> {
+        self.ensure_in("inet", name, script).await
+    }
+
+    /// The same in any family.
+    pub(crate) async fn ensure_in(&mut self, family: &str, name: &str, script: &str) -> anyhow::Result<bool> {
         let table = match self.0.take().filter(|table| table.script() == script) {
             Some(table) => table,
-            None => NftTable::prepare(&format!("inet {name}"), script.into()).await?,
+            None => NftTable::prepare(&format!("{family} {name}"), script.into()).await?,
         };
         Ok(self.0.insert(table).reconcile(&Netfilter::open()?).await?)
     }

@@ -1,4 +1,4 @@
-//! The addresses of LoadBalancer Services, from the Vips that the controller generates for them.
+//! The addresses of LoadBalancer Services and EgressIPs, from the Vips that the controller generates for them.
 
 use std::net::IpAddr;
 
@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::cluster::resource;
 use super::reflect::Reflector;
 use super::views::{named, text};
+use crate::host::netlink::Mac;
 
 /// A Vip that nodes answer ARP for. Any other has only `announced`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,6 +25,8 @@ pub(crate) struct Layer2Address {
     /// The nodes that check whether another host has the addresses. There are none once the Service has them.
     pub(crate) probers: Vec<String>,
     pub(crate) announced: Announced,
+    /// For an EgressIP, the destination MAC of the packets that get the address.
+    pub(crate) egress_hop: Option<Mac>,
 }
 
 /// Addresses that nodes announce, by ARP or BGP.
@@ -60,6 +63,7 @@ impl Layer2Address {
             probers: names(keys::LAYER2_PROBERS),
             nodes: names(keys::LAYER2_NODES),
             announced,
+            egress_hop: annotation(keys::EGRESS_HOP).parse().ok(),
         })
     }
 }

@@ -6,6 +6,7 @@ pub(crate) mod certificate;
 pub mod context;
 pub mod daemons;
 pub(crate) mod database_clients;
+pub(crate) mod egress_ips;
 pub(crate) mod external_arp;
 pub mod external_port;
 pub(crate) mod flow_tunnels;
@@ -28,6 +29,7 @@ pub mod underlay;
 pub mod underlay_lb;
 pub(crate) mod upstream_gateways;
 pub(crate) mod version;
+pub(crate) mod wireguard;
 
 #[doc(hidden)]
 pub use crate::compat::in_node::*;

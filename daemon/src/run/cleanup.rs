@@ -83,6 +83,14 @@ pub async fn run(flags: &Flags, host: HostNet) -> anyhow::Result<Vec<String>> {
         }
         Err(error) => left.push(format!("the rules for LoadBalancer addresses: {error}")),
     }
+    match crate::node::egress_ips::remove().await {
+        Ok(removed) => done.extend(removed.then(|| "removed the rules for EgressIPs".to_owned())),
+        Err(error) => left.push(format!("the rules for EgressIPs: {error}")),
+    }
+    match crate::node::wireguard::remove().await {
+        Ok(removed) => done.extend(removed.then(|| "removed the rules for WireGuard".to_owned())),
+        Err(error) => left.push(format!("the rules for WireGuard: {error}")),
+    }
     let of_flow_tunnels = flow_tunnels::remove().await;
     match tunnel_guard::remove().await.and_then(|removed| Ok(removed | of_flow_tunnels?)) {
         Ok(removed) => {

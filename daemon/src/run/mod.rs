@@ -292,6 +292,7 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
         crate::node::routed::run(parts.clone(), segments, kube.clone(), ovs_sockets.clone()),
     );
     tasks.keep("tunnel port loop", crate::node::flow_tunnels::run(parts.clone()));
+    tasks.keep("WireGuard loop", crate::node::wireguard::run(parts.clone()));
     let underlay_lb = UnderlayLb::new(parts.clone(), ovs_sockets.clone());
     tasks.keep("underlay Service flow loop", underlay_lb.run(changes.subscribe(), cancel.clone()));
     let vips = Arc::new(Reflector::new("vips").optional());
@@ -299,6 +300,7 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
         "LoadBalancer rule loop",
         crate::node::load_balancers::run(parts.clone(), vips.clone(), service_watches.clone()),
     );
+    tasks.keep("EgressIP loop", crate::node::egress_ips::run(parts.clone(), vips.clone()));
     let layer2 = Layer2 {
         context: parts.clone(),
         client: kube.clone(),

@@ -1,4 +1,4 @@
-//! Answers ARP and neighbor solicitations for the addresses of LoadBalancer Services.
+//! Answers ARP and neighbor solicitations for the addresses of LoadBalancer Services and EgressIPs.
 //!
 //! The controller lists up to three nodes for each address. The first answers, and each of the others takes over while
 //! all before it are down. Failover thus needs neither the controller nor the API server. A node reports its takeover,

@@ -86,7 +86,7 @@ async fn announce(socket: &ArpSocket, (index, mac): (u32, [u8; 6]), mut wanted: 
         all.retain(|ip, _| ips.contains(ip));
         for ip in ips {
             let (left, due, _) = all.entry(ip).or_insert_with(|| {
-                tracing::info!(%ip, "answering for the address of a LoadBalancer Service");
+                tracing::info!(%ip, "answering for the address of a LoadBalancer Service or an EgressIP");
                 (ANNOUNCEMENTS, now, listen_for(ip, index))
             });
             if again {
