@@ -68,7 +68,7 @@ pub(crate) struct Api {
 
 /// Without keepalives, a watch would wait forever on a connection that was lost silently. That happens to one through
 /// a ClusterIP when the node's address moves to a bridge.
-async fn kube_client() -> Result<kube::Client> {
+pub(crate) fn kube_client(config: &kube::Config) -> Result<kube::Client> {
     let timeouts = runtime::kube::Timeouts {
         connect: Duration::from_secs(3),
         keepalive_idle: Duration::from_secs(5),
@@ -77,14 +77,20 @@ async fn kube_client() -> Result<kube::Client> {
         user_timeout: Duration::from_secs(11),
         pool_idle: Duration::from_secs(90),
     };
-    Ok(runtime::kube::connect(&kube::Config::infer().await?, timeouts, |http| http)?)
+    Ok(runtime::kube::connect(config, timeouts, |http| http)?)
+}
+
+/// The client of this cluster.
+pub(crate) async fn own_client() -> Result<kube::Client> {
+    let config = kube::Config::infer().await.context("failed to configure the API client")?;
+    kube_client(&config)
 }
 
 impl Api {
     pub(crate) async fn connect(settings: &Settings) -> Result<Self> {
         let mut client = None;
         if let Some(pod) = settings.pod.clone() {
-            let kube = kube_client().await.context("failed to configure the API client")?;
+            let kube = own_client().await?;
             let pods = kube::Api::namespaced(kube.clone(), &settings.namespace);
             let config_maps = kube::Api::namespaced(kube, &settings.namespace);
             client = Some(Client { pod, pods, config_maps, alone: settings.alone() });

@@ -6,6 +6,7 @@
 mod api;
 mod backup;
 mod external;
+mod global_services;
 mod interconnection;
 mod ipsec;
 mod member;
@@ -57,6 +58,8 @@ enum Command {
     Restore { database: Database },
     /// Compare the southbound database with what a new ovn-northd writes to a copy, and print the result as JSON
     Verify,
+    /// Import the Services that this cluster and its peers export, until SIGTERM
+    GlobalServices(global_services::Options),
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -68,6 +71,7 @@ async fn main() -> ExitCode {
         Command::Backup { database } => backup::backup(&paths, database, std::io::stdout()).await,
         Command::Restore { database } => backup::restore(&paths, database, std::io::stdin()).await,
         Command::Verify => verify::run(&paths).await,
+        Command::GlobalServices(options) => global_services::run(options).await,
     };
     result.map_or_else(
         |error| {

@@ -54,6 +54,11 @@ interconnection:
     enabled: false
     # Require mutual TLS, with the Secret ovn-ic-tls.
     tls: true
+  # Deployment weir-global-services: ServiceExports and ServiceImports. Enable it in each cluster.
+  globalServices:
+    enabled: false
+    # A peer's endpoints are withdrawn after its API server has failed for this long.
+    peerTimeoutSeconds: 60
 
 # Mutual TLS on the database and Raft ports.
 tls:

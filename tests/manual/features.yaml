@@ -7,3 +7,4 @@ webhook: {enabled: true}
 flows: {enabled: true}
 monitoring: {enabled: true}
 tenantNetworks: {enabled: true}
+interconnection: {globalServices: {enabled: true}}

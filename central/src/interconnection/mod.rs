@@ -229,6 +229,7 @@ impl Link {
         self.nb.write(transaction.build()).await?;
 
         state.routes = remote.len();
+        state.routing = Some(routes::by_zone(zone, &accepted));
         state.refused.extend(refused.iter().take(NAMED).cloned());
         state.refused.extend(
             (refused.len() > NAMED).then(|| format!("{} more routes are refused", refused.len() - NAMED)),

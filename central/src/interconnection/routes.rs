@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use crds::interconnection::Membership;
+use crds::interconnection::{Membership, Routing, Zone};
 use crds::net::overlap;
 use ipnet::IpNet;
 use ovsdb::op::InsertBuilder;
@@ -96,6 +96,19 @@ pub(super) fn select(
         false
     });
     (offers, refused.into_iter().collect())
+}
+
+/// `learned` has a route for each next hop of a prefix, one after the other.
+pub(super) fn by_zone(own: &Zone, learned: &[Route]) -> Routing {
+    let mut routing = Routing::default();
+    routing.zone.clone_from(&own.name);
+    routing.vpc.clone_from(&own.router);
+
+    for route in learned {
+        routing.prefixes.entry(route.zone.clone()).or_default().push(route.prefix);
+    }
+    routing.prefixes.values_mut().for_each(Vec::dedup);
+    routing
 }
 
 /// Matches for other clusters' packets that have an address of this one, which policies would take for a local pod's.

@@ -30,6 +30,7 @@ const TEMPLATES: &[(&str, &str)] = templates![
     "admission.yaml",
     "checks.yaml",
     "flows.yaml",
+    "global-services.yaml",
     "ipsec.yaml",
     "kube-ovn-cni.yaml",
     "kube-ovn-controller.yaml",

@@ -28,7 +28,7 @@ pub(crate) enum Part {
 }
 
 /// The templates that hold objects, in the order in which they are applied.
-pub(crate) const FILES: [(Part, &str); 15] = [
+pub(crate) const FILES: [(Part, &str); 16] = [
     (Part::Ovn, "node-certificates.yaml"),
     (Part::Ovn, "ovn-central.yaml"),
     (Part::Ovn, "ovs-ovn.yaml"),
@@ -36,6 +36,7 @@ pub(crate) const FILES: [(Part, &str); 15] = [
     (Part::Ovn, "ovn-ic-server.yaml"),
     (Part::KubeOvn, "kube-ovn-controller.yaml"),
     (Part::KubeOvn, "kube-ovn-cni.yaml"),
+    (Part::KubeOvn, "global-services.yaml"),
     (Part::KubeOvn, "monitoring.yaml"),
     (Part::KubeOvn, "routed-dns.yaml"),
     (Part::KubeOvn, "speaker.yaml"),

@@ -87,6 +87,7 @@ fn by_name(objects: Vec<Value>) -> BTreeMap<String, Value> {
 #[case::interconnection(json!({"interconnection": {"server": {"enabled": true, "tls": false}}}))]
 #[case::dpdk(json!({"dpdk": {"enabled": true, "config": ["a=1", "b=\"2 3\""]}, "hostPaths": {"ovsRun": "/run/ovs"}}))]
 #[case::relays(json!({"ovn": {"relays": 4}}))]
+#[case::global_services(json!({"interconnection": {"globalServices": {"enabled": true}}}))]
 #[case::speaker(json!({"speaker": {"enabled": true, "args": ["--cluster-as=1"], "passwordSecret": "bgp", "peerSecrets": ["a", "b"]}}))]
 #[case::settings(json!({
     "logFormat": "json", "agent": {"clusterDNS": ["169.254.20.10"]}, "webhook": {"enabled": true, "ordering": "strict"},
