@@ -1,5 +1,7 @@
 //! `weir explain`: an object's state in a few lines.
 
+mod egress_ip;
+mod global_services;
 mod routed;
 
 use std::collections::BTreeMap;
@@ -155,6 +157,11 @@ fn summarize(cluster: &Cluster, recipient: &Recipient, subject: &Subject) -> Res
     warnings.sort_by(|a, b| a.last_timestamp.cmp(&b.last_timestamp));
 
     let mut lines = Vec::new();
+    global_services::describe(cluster, &object, &metadata, &mut lines)?;
+    if global_services::is_own_kind(&object) {
+        return show(&object, subject, global_services::problem(&object), &lines);
+    }
+
     let snapshot = Snapshot { objects: vec![object.clone()], ..Snapshot::default() };
     let mut problem = snapshot.failing().pop().map(|failing| failing.message);
     if pod.as_ref().is_some_and(|pod| !pod.has_ip()) {
@@ -172,6 +179,7 @@ fn summarize(cluster: &Cluster, recipient: &Recipient, subject: &Subject) -> Res
     }
     service_link(cluster, &object, &metadata, &mut lines)?;
     routed::describe(cluster, &object, &metadata, &mut lines)?;
+    egress_ip::describe(&object, &mut lines);
     match &pod {
         Some(pod) => interfaces_of(pod, subject.nic.as_ref(), &mut lines),
         None if object.kind() == "VirtualMachine" => retained(cluster, &metadata, &mut lines)?,
@@ -189,6 +197,7 @@ fn summarize(cluster: &Cluster, recipient: &Recipient, subject: &Subject) -> Res
         Ok(answer) => {
             if pod.is_some() {
                 lines.extend(policies(cluster, metadata.namespace(), &answer)?);
+                egress_ip::of_pod(cluster, &answer, &mut lines)?;
             }
             lines.push(("OVN rows", rows(&answer)));
             problem = problem.or_else(|| {
@@ -212,6 +221,10 @@ fn summarize(cluster: &Cluster, recipient: &Recipient, subject: &Subject) -> Res
         ("Warning", format!("{time} {}", it.message()))
     }));
 
+    show(&object, subject, problem, &lines)
+}
+
+fn show(object: &Object, subject: &Subject, problem: Option<String>, lines: &Lines) -> Result<ExitCode> {
     let state = paint(problem.as_deref().unwrap_or("ok"), Some(problem.is_none()));
     let mut text = format!("{} {}: {state}\n", object.kind(), subject.path());
     for (label, value) in lines.iter().filter(|(_, value)| !value.is_empty()) {

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use anyhow::{Context, Result, ensure};
+use crds::global_services::IMPORT_LABEL;
 use crds::hints::{self, Hints};
 use crds::keys;
 use k8s_openapi::api::core::v1::{Node, Pod, Service, ServicePort};
@@ -168,6 +169,15 @@ impl Destination {
             let service = cluster.list(&["--all-namespaces"])?.into_iter().find(has);
             return Ok(Self { address: Some(address), port: None, service });
         }
+        if let Some((name, namespace)) =
+            text.strip_suffix(".svc.clusterset.local").and_then(|it| it.split_once('.'))
+        {
+            let selector = format!("--selector={IMPORT_LABEL}={name}");
+            let service = cluster.list::<Service>(&["--namespace", namespace, &selector])?.pop();
+            let service = service
+                .with_context(|| format!("ServiceImport {namespace}/{name} is missing or headless"))?;
+            return Self::service(cluster, &service.metadata.full_name(), ipv6);
+        }
         let Some(service) = text.strip_prefix("svc/").or_else(|| text.strip_prefix("service/")) else {
             let port = Port::named_from(cluster, text, Some(source));
             // A name that is no pod's may be a Service's.
@@ -204,6 +214,13 @@ impl Destination {
 
     pub(super) fn service_name(&self) -> Option<String> {
         Some(self.service.as_ref()?.metadata.full_name())
+    }
+
+    /// The ServiceImport whose addresses the Service holds.
+    pub(super) fn import(&self) -> Option<Hop> {
+        let metadata = &self.service.as_ref()?.metadata;
+        let name = format!("{}/{}", metadata.namespace(), metadata.label(IMPORT_LABEL)?);
+        Some(Hop::new("ServiceImport", &name, self.address?.to_string()))
     }
 
     pub(super) fn default_protocol(&self) -> Option<Protocol> {

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::logical::{Step, backends, between};
 use super::packet::{Packet, Protocol};
-use super::{Hop, Verdict, routed, service_link, tenants};
+use super::{Hop, Verdict, egress_ip, routed, service_link, tenants};
 use crate::cluster::database::NORTHBOUND;
 use crate::cluster::{Cluster, MetaExt};
 
@@ -106,6 +106,10 @@ impl<'a> Context<'a> {
                 Some((Verdict::Delivered, "delivered to a service link".to_owned()))
             } else if step.stage == "lr_in_arp_request" && step.priority > 0 {
                 Some(self.unresolved(datapath, outport, &mut outcome)?)
+            } else if step.stage == "lr_in_policy"
+                && let Some(name) = crds::egress::owner_of_set(&step.matching)
+            {
+                egress_ip::pass(self.cluster, &name, outcome.received.to, drops(step), &mut outcome.hops)?
             } else if step.stage.starts_with("lr_") {
                 self.rule_on_router(step, &mut outcome)?.or_else(|| router(step, &mut outcome))
             } else {
@@ -324,6 +328,11 @@ impl<'a> Context<'a> {
                     None => format!("delivered to port {port}"),
                     Some(node) if crds::net::parse_dual_cidrs(join).is_ok_and(|join| join.contains(&to)) => {
                         format!("delivered to Node {node} ({to})")
+                    }
+                    Some(node)
+                        if let Some(hop) = outcome.hops.iter().find(|it| it.kind == egress_ip::KIND) =>
+                    {
+                        format!("leaves through Node {node} by EgressIP {}: {}", hop.name, hop.detail)
                     }
                     Some(node) => {
                         let nat = if own.is_some_and(|spec| spec.nat_outgoing) {

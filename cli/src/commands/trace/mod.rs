@@ -1,6 +1,7 @@
 //! `weir trace` and `weir ovn-trace`: follow one packet with OVN's and OVS's own tracers, and explain the
 //! result in Kubernetes terms.
 
+mod egress_ip;
 mod endpoint;
 mod explain;
 mod host_firewall;
@@ -36,7 +37,7 @@ use service_link::Crossing;
 pub(crate) struct Options {
     /// [NAMESPACE/]POD[@INTERFACE], vm/[NAMESPACE/]VM[@NETWORK] or node//NODE
     pub(crate) source: String,
-    /// Any of those, an IP address, or svc/[NAMESPACE/]SERVICE
+    /// Any of those, an IP address, svc/[NAMESPACE/]SERVICE, or SERVICE.NAMESPACE.svc.clusterset.local
     pub(crate) destination: String,
     /// [MAC] icmp | tcp PORT | udp PORT | sctp PORT | arp request|reply [default: a Service's first port, or icmp]
     #[arg(value_name = "PACKET")]
@@ -122,6 +123,8 @@ pub(crate) fn trace(cluster: &Cluster, options: &Options, on_nodes: bool) -> Res
             return Ok(Report { verdict: Verdict::Dropped, summary, hops, ..Report::default() });
         }
     }
+
+    hops.extend(destination.import());
 
     let packet = Packet::new(cluster, &source, destination.ip()?, protocol, request.mac)?;
     let wanted = destination.port.as_ref().filter(|port| port.kind == "Pod");
