@@ -16,7 +16,7 @@ TEST_PROGRAMS := --workspace --bins --profile test
 # What `make e2e` runs: modules, MODULE::PREFIX, or @PART of tests/e2e/plan.txt.
 E2E_FILES ?= @test @ci
 # The parts of `make test-extended`. Each is a target test-PART.
-PARTS ?= features combined faults ipv4 ipv6 start kind k3s rke2 ha nodes overload upgrade migrate platforms versions package kernel datapath traffic ipvs ipsec evpn kubeadm cilium ovn secondary kubevirt interconnection storage dpdk sriov
+PARTS ?= features combined faults ipv4 ipv6 start kind k3s rke2 ha nodes overload upgrade migrate platforms versions package kernel datapath traffic ipvs ipsec wireguard evpn kubeadm cilium ovn secondary kubevirt egress racks interconnection storage dpdk sriov
 # The default SUITEs are those of docs/reference/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol services affinity networking cyclonus1 cyclonus2 anp cnp
 # The daemon tests that depend on the datapath, for `make test-kernel`.
@@ -43,7 +43,7 @@ BENCH_COMMAND ?= target/release/kube-ovn-controller --enable-anp=true
 BENCH_RESULTS := docs/reference/performance
 RIG = WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_LAB_PROGRAM=$(LAB)
 DISTRIBUTIONS := test-start test-kind test-k3s test-rke2
-LIFECYCLE := test-ha test-nodes test-overload test-upgrade test-migrate test-platforms test-versions test-package test-secondary test-kubevirt test-interconnection test-storage test-dpdk
+LIFECYCLE := test-ha test-nodes test-overload test-upgrade test-migrate test-platforms test-versions test-package test-secondary test-kubevirt test-egress test-racks test-interconnection test-storage test-dpdk
 SOAKS := soak-faults soak-memory soak-planted
 # Scripts that are older than the check.
 BEFORE_SHELLCHECK := cli/tests/fake-kubectl.sh cni/build-arm64.sh deploy/scripts/bridges.sh deploy/scripts/flows.sh \
@@ -52,7 +52,7 @@ export CARGO_TERM_COLOR ?= never
 # An error's context says where it arose; a backtrace would bury it.
 export RUST_LIB_BACKTRACE ?= 0
 
-.PHONY: $(DISTRIBUTIONS) $(LIFECYCLE) $(SOAKS) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-sriov bench-dpdk test-datapath test-traffic test-ipvs test-ipsec test-evpn test-kubeadm test-cilium build prepare basic-tools e2e-main ci lint-compiled lint-sources lint-tools check-unit doctests site list-parts qualify advisories
+.PHONY: $(DISTRIBUTIONS) $(LIFECYCLE) $(SOAKS) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-sriov bench-dpdk test-datapath test-traffic test-ipvs test-ipsec test-wireguard test-evpn test-kubeadm test-cilium build prepare basic-tools e2e-main ci lint-compiled lint-sources lint-tools check-unit doctests site list-parts qualify advisories
 .PHONY: bench-programs release image image-dpdk help kind kind-down lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-rows bench-northd bench-data-plane bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-cluster soak-e2e soak-isolation soak-northd fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
@@ -199,7 +199,7 @@ $(DISTRIBUTIONS): test-%: $(LAB) tools
 $(LIFECYCLE): test-%: $(LAB) tools
 	@$(NEXTEST) --profile lab --test lifecycle --no-capture $*::
 
-test-datapath test-traffic test-ipvs test-ipsec test-evpn test-kubeadm test-cilium: test-%: $(LAB) tools
+test-datapath test-traffic test-ipvs test-ipsec test-wireguard test-evpn test-kubeadm test-cilium: test-%: $(LAB) tools
 	@$(NEXTEST) --profile lab --test lifecycle --no-capture kernel::$*::
 
 # The profile that releases ship. WEIR_LAB_PROFILE=dev compiles much faster.

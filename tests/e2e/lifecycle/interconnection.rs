@@ -1,5 +1,7 @@
 //! `examples/interconnection.yaml` in two labs whose tunnel networks are joined.
 
+mod global_services;
+
 use std::collections::BTreeSet;
 use std::net::{IpAddr, UdpSocket};
 use std::time::{Duration, Instant};

@@ -4,6 +4,7 @@
 mod density;
 mod distributions;
 mod dpdk;
+mod egress;
 mod flows;
 mod ha;
 mod interconnection;
@@ -16,6 +17,7 @@ mod overload;
 mod ovn;
 mod package;
 mod platforms;
+mod racks;
 mod secondary;
 mod soak;
 mod storage;

@@ -14,6 +14,7 @@ pub mod debian;
 pub mod document;
 pub mod drops;
 pub mod echo;
+pub mod egress;
 pub mod evidence;
 pub mod exposed;
 pub mod fixture;

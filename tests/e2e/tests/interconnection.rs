@@ -5,10 +5,13 @@ use e2e::cluster::{Cluster, SYSTEM};
 use e2e::databases::ko;
 use e2e::load_balancer::expect_warning;
 use e2e::manifest::Manifest;
-use e2e::servers::eventually;
+use e2e::servers::{eventually, reachable, service, start};
 use e2e::settings::Values;
+use e2e::workload::Namespace;
 use e2e::{apply, cluster_test};
 use lab::checks::{example, probe};
+use lab::software;
+use serde_json::json;
 
 /// The rows of a cluster that Kube-OVN has joined, with a route that is no longer announced.
 const OF_KUBE_OVN: &str = "nbctl ls-add ts -- set Logical_Switch ts other_config:interconn-ts=ts \
@@ -27,10 +30,33 @@ fn expect_output(cluster: &Cluster, line: &str, words: &str, present: bool) -> R
     })
 }
 
+fn an_export_is_imported(cluster: &Cluster) -> Result<()> {
+    let namespace = Namespace::create(cluster, "exporting")?;
+    let [web] = start(&namespace, [("web", "n2", json!({}))])?;
+    service(cluster, &namespace, "web", json!({}))?;
+    let export = json!({
+        "apiVersion": "multicluster.x-k8s.io/v1alpha1", "kind": "ServiceExport",
+        "metadata": { "name": "web", "namespace": namespace.name },
+    });
+    let export = Manifest::apply(cluster, &export.to_string())?;
+
+    let ips =
+        eventually("the import", || probe::cluster_ips(&cluster.lab, &namespace.name, "web-clusterset"))?;
+    reachable(cluster, &web.source(), &ips, 80)?;
+
+    drop(export);
+    cluster.kubectl(&["-n", &namespace.name, "wait", "--for=delete", "serviceimport/web"]).map(drop)
+}
+
 #[apply(cluster_test)]
 fn a_cluster_takes_over_learns_and_leaves(cluster: &Cluster) -> Result<()> {
-    let _server =
-        Values::set(cluster, &["interconnection.server.enabled=true", "interconnection.server.tls=false"])?;
+    let _definitions = Manifest::apply(cluster, &software::multi_cluster_definitions(&cluster.lab.cache)?)?;
+    let values = [
+        "interconnection.server.enabled=true",
+        "interconnection.server.tls=false",
+        "interconnection.globalServices.enabled=true",
+    ];
+    let _server = Values::set(cluster, &values)?;
     cluster.wait_system("ovn-ic-server", 1)?;
     ko(cluster, OF_KUBE_OVN)?;
     cluster.settle_flows()?;
@@ -53,6 +79,7 @@ fn a_cluster_takes_over_learns_and_leaves(cluster: &Cluster) -> Result<()> {
     ko(cluster, &format!("icsbctl --id=@z create Availability_Zone name=west{routes}"))?;
     expect_warning(cluster, SYSTEM, "ovn-ic-config", "10.231.0.0/16 of zone west is not routed")?;
     expect_output(cluster, "nbctl lr-route-list ovn-cluster", "10.232.0.0/24", true)?;
+    an_export_is_imported(cluster)?;
 
     drop(zone);
     expect_output(cluster, "icsbctl show", "east", false)?;

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 /// Sets of examples that can exist side by side.
 const OVERLAYS: &str = "addresses bgp domain-names flows gateways host-firewall load-balancer network-policy \
-    network-policy-allow admin-policy node-port qos racks services subnets vpcs databases/claim";
+    network-policy-allow admin-policy node-port qos racks services subnets vpcs egress-ip databases/claim";
 const TENANTS: &str = "tenants/0-network tenants/1-dns tenants/2-red tenants/3-blue tenants/4-egress \
     gateway-bfd tenant-networks/administrator tenant-networks/tenant";
 const ROUTERS: &str = "vpc-bgp/0-network vpc-bgp/1-red vpc-bgp/2-blue evpn";
@@ -45,7 +45,8 @@ fn routers(cluster: &Cluster) -> Result<()> {
 fn others(cluster: &Cluster) -> Result<()> {
     let mut find =
         lab::run::command("find", ["-name", "*.yaml", "!", "-name", "*-values.yaml", "-printf", "%P\n"]);
-    let listed = [OVERLAYS, TENANTS, ROUTERS, OTHERS, "refused"].join(" ");
+    // http-rules has none of Weir's kinds.
+    let listed = [OVERLAYS, TENANTS, ROUTERS, OTHERS, "refused", "http-rules"].join(" ");
     for file in capture(find.current_dir(workspace_folder().join("examples")))?.lines() {
         ensure!(listed.split(' ').any(|name| file == format!("{name}.yaml")), "examples/{file} is in no set");
     }

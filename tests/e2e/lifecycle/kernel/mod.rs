@@ -3,12 +3,14 @@
 mod cilium;
 mod data_plane;
 mod datapath;
+mod egress;
 mod evpn;
 mod ipsec;
 mod ipvs;
 mod kubeadm;
 mod pings;
 mod traffic;
+mod wireguard;
 
 use std::collections::BTreeMap;
 

@@ -15,7 +15,7 @@ use crate::{cache, debian, guest};
 
 /// A node's programs, and those that tests run there. crun starts a container in a fraction of runc's time.
 const PACKAGES: &str = "containerd crun kmod procps openssh-server iproute2 iptables nftables ipset conntrack \
-    ipvsadm ethtool openssl socat curl iputils-ping busybox tcpdump iperf3 apache2-utils nginx \
+    ipvsadm ethtool openssl socat curl iputils-ping busybox tcpdump iperf3 apache2-utils nginx wireguard-tools \
     systemd udev dbus apparmor linux-sysctl-defaults";
 /// The modules needed to mount the disk and the shared folders.
 const MODULES: [&str; 6] = ["virtio_pci", "virtio_blk", "crc32c_generic", "ext4", "9pnet_virtio", "9p"];
@@ -29,7 +29,7 @@ pub(super) fn file(lab: &Lab, name: &str) -> PathBuf {
 pub(super) fn make(lab: &Lab) -> Result<()> {
     let kernel = guest::kernel(&lab.cache, debian::SUITE)?;
     let packages: Vec<_> = PACKAGES.split(' ').collect();
-    let root = debian::root_with(&lab.cache, "guest-node-root-3", "a node's programs", &packages)?;
+    let root = debian::root_with(&lab.cache, "guest-node-root-4", "a node's programs", &packages)?;
     let seed = Wanted::of(lab)?.seed.context("the lab has no image store")?;
     step("make the guests' disk", || {
         cache::remove(&lab.path("guests"))?;
