@@ -41,10 +41,10 @@ fn join_networks(east: &Cluster, west: &Cluster) -> Result<()> {
         "ip link add other-lab up type veth peer name other-lab netns {other}; ip -n {other} link set other-lab master br1 up
         ip address add {first}/24 dev br1; ip address add {second}/24 dev other-lab; sysctl -q net.ipv4.ip_forward=1
         ip link set br1 address 02:00:00:00:00:05; ip route add {server} via {}",
-        address(east, east.master()?.host())
+        address(east, east.lab.node("n1")?.host())
     );
     run("ip", ["netns", "exec", &one, "sh", "-ec", &script])?;
-    for node in east.nodes()? {
+    for node in east.lab.nodes()? {
         east.sh(&node, &format!("ip route add {}/24 via {first}", address(west, 0)))?;
     }
     let routes =
@@ -53,7 +53,7 @@ fn join_networks(east: &Cluster, west: &Cluster) -> Result<()> {
 }
 
 fn server(east: &Cluster) -> Result<IpAddr> {
-    Ok(probe::node_address(&east.lab, &east.master()?, true))
+    Ok(probe::node_address(&east.lab, &east.lab.node("n1")?, true))
 }
 
 fn start_server(east: &Cluster, west: &Cluster) -> Result<()> {

@@ -61,7 +61,7 @@ fn services_and_policies_work(
     reachable(cluster, &client.source(), &web.addresses, PORT)?;
     reachable(cluster, &client.source(), &ips, 80)?;
     for pod in [client, web] {
-        eventually("the Service's name", || probe::fetch(&cluster.lab, &pod.source(), "http://web/"))?;
+        eventually("the Service's name", || probe::fetch(&cluster.lab, &pod.source(), "http://web.shop/"))?;
     }
 
     let node = cluster.lab.plan.addresses(Net::Management, cluster.lab.node("n1")?.host());

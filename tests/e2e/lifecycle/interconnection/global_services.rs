@@ -67,7 +67,7 @@ fn connect(east: &Cluster, west: &Cluster) -> Result<()> {
 fn route_to_api_server(cluster: &Cluster, peer: &Cluster, east: &Cluster) -> Result<()> {
     let api_server = peer.lab.plan.v4(Net::Management, HOST_CONTROL).to_string();
     let router = cluster.lab.plan.v4(Net::Underlay, super::ROUTER);
-    cluster.sh(&cluster.master()?, &format!("ip route add {api_server} via {router}"))?;
+    cluster.sh(&cluster.lab.node("n1")?, &format!("ip route add {api_server} via {router}"))?;
 
     let [outer, inner] = [Net::Underlay, Net::Management].map(|net| peer.lab.plan.v4(net, HOST_NODES + 1));
     lab::run::run(
