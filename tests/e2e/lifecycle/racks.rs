@@ -82,8 +82,9 @@ fn a_stateful_pod_changes_racks(
 ) -> Result<()> {
     let name = &namespace.name;
     let labels = json!({ "app": "db" });
-    let template =
-        json!({ "metadata": { "labels": labels }, "spec": server(namespace, "db", "", &json!({}))["spec"] });
+    let containers = server(namespace, "db", "", &json!({}))["spec"]["containers"].take();
+    let pod = json!({ "containers": containers, "terminationGracePeriodSeconds": 0 });
+    let template = json!({ "metadata": { "labels": labels }, "spec": pod });
     let spec = json!({ "serviceName": "db", "selector": { "matchLabels": labels }, "template": template });
     create(cluster, "StatefulSet", name, "db", spec)?;
     let first = ready_pod(&cluster.lab, name, "db")?;
