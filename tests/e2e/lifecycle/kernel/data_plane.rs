@@ -32,7 +32,7 @@ const VLAN: &str = "
 apiVersion: kubeovn.io/v1
 kind: ProviderNetwork
 metadata: {name: load}
-spec: {defaultInterface: eth2}
+spec: {defaultInterface: eth2, excludeNodes: [central]}
 ---
 apiVersion: kubeovn.io/v1
 kind: Vlan
