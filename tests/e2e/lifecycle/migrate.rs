@@ -1,11 +1,13 @@
 //! `weir migrate` from stand-ins for Kube-OVN, and back. Kube-OVN's own image is not run.
 
+mod older_ovn;
 pub(crate) mod stand_in;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
@@ -85,24 +87,40 @@ fn chart_v2() -> Result<()> {
 }
 
 fn run(shape: Shape, test: impl FnOnce(&Test) -> Result<()>) -> Result<()> {
+    run_with(
+        shape,
+        images::WEIR,
+        |cluster, folder| stand_in::install(cluster, shape, &Value::Null, folder),
+        test,
+    )
+}
+
+fn run_with(
+    shape: Shape,
+    image: &str,
+    install_stand_ins: impl FnOnce(&Cluster, &Path) -> Result<()>,
+    test: impl FnOnce(&Test) -> Result<()>,
+) -> Result<()> {
     let nodes = u8::try_from(shape.members.max(2))?;
     let create = |name: &str| demo::prepare_bare(name, nodes, Family::Ipv4, Binaries::Build);
     with_lab("migrate", create, |cluster| {
         // In the lab's folder, so that it stays with KEEP=1.
         let folder = cluster.lab.path("migration");
         std::fs::create_dir_all(&folder)?;
-        stand_in::install(cluster, shape, &Value::Null, &folder)?;
+        install_stand_ins(cluster, &folder)?;
         say("the stand-ins are running");
         let lab = install::values(&cluster.lab, &install::Options::default())?;
         let values = json!({"apiServer": lab["apiServer"]});
         std::fs::write(folder.join("lab.yaml"), values.to_string())?;
-        test(&Test { cluster, shape, folder: &folder })
+        test(&Test { cluster, shape, image, folder: &folder })
     })
 }
 
 struct Test<'a> {
     cluster: &'a Cluster,
     shape: Shape,
+    /// Weir's image.
+    image: &'a str,
     folder: &'a Path,
 }
 
@@ -115,7 +133,7 @@ impl Test<'_> {
         let mut weir = api::kubectl_command(&self.cluster.lab);
         weir.current_dir(self.folder).args(["ko", "migrate", "--timeout=120"]).args(arguments);
         if !arguments.contains(&"--rollback") {
-            weir.args(["--image", images::WEIR]);
+            weir.args(["--image", self.image]);
         }
         weir
     }
@@ -135,11 +153,15 @@ impl Test<'_> {
 
     /// Kills the command in the middle of the step that prints `progress`.
     fn interrupt(&self, arguments: &[&str], progress: &str) -> Result<()> {
+        // Long enough for the step's first write.
+        self.interrupt_after(arguments, progress, Duration::from_millis(700))
+    }
+
+    fn interrupt_after(&self, arguments: &[&str], progress: &str, delay: Duration) -> Result<()> {
         let mut weir = self.command(arguments).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
         let mut lines = BufReader::new(weir.stderr.take().unwrap()).lines().map_while(Result::ok);
         let reached = lines.by_ref().inspect(|line| say(line.clone())).any(|line| line.contains(progress));
-        // Long enough for the step's first write.
-        std::thread::sleep(std::time::Duration::from_millis(700));
+        std::thread::sleep(delay);
         weir.kill()?;
         weir.wait()?;
         if !reached {
@@ -207,7 +229,7 @@ impl Test<'_> {
             let configuration =
                 self.cluster.sh(node, &format!("stat -c %u {CNI_CONFIGURATION}; cat {CNI_CONFIGURATION}"))?;
             let traces = "(iptables-legacy-save; iptables-nft-save; ls /run/openvswitch; ovs-vsctl list Open_vSwitch) | \
-                grep -oE 'OVN-SUBNET|br-int.saved|weir-|wait-before-clear' || true";
+                grep -oE 'OVN-SUBNET|OVN-OUTPUT|br-int.saved|weir-|wait-before-clear|flow-based' || true";
             snapshot.insert(
                 format!("traces on {}", node.name),
                 self.cluster.in_switch(node, &["sh", "-c", traces])?.into(),

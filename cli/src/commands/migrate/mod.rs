@@ -13,6 +13,7 @@ mod flags;
 mod helper;
 mod installation;
 mod object;
+mod order;
 mod plan;
 #[cfg(test)]
 mod platform_tests;
@@ -185,6 +186,8 @@ fn inspect(api: &Api, options: &Options) -> Result<(Installation, Plan)> {
                     let values = options.overridden(&derived)?;
                     plan = Plan::new(&found, values, api.cluster.namespace(), &options.release)?;
                 }
+                plan.order = preview.releases.order(&plan);
+                warnings.extend(preview.releases.warning(&plan));
                 if !preview.unknown_columns.is_empty() {
                     unsupported.push(Unsupported {
                         name: "schema".to_owned(),

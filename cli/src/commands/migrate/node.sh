@@ -14,10 +14,18 @@ vsctl() {
     ovs-vsctl --timeout=10 --no-wait "$@"
 }
 
-# Kube-OVN's switch starts without flows, so this delay would only prolong the outage.
+# Only once Kube-OVN's ovn-controller runs: without this delay, its first, incomplete flows can admit denied packets.
 drop_wait_before_clear() {
     managed=$(vsctl --if-exists get Open_vSwitch . external_ids:weir-wait-before-clear) || return
     [ -z "$managed" ] || vsctl remove Open_vSwitch . external_ids ovn-ofctrl-wait-before-clear="$managed"
+}
+
+# remove_chain IPTABLES TABLE CHAIN
+remove_chain() {
+    "$1-save" 2> /dev/null | sed -n "/^\*$2/,/^COMMIT/p" | grep -q "^:$3 " || return 0
+    "$1" -w -t "$2" -S | sed -n "s/^-A \(.* -j $3\)\$/-D \1/p" | xargs -r -L 1 "$1" -w -t "$2"
+    "$1" -w -t "$2" -F "$3"
+    "$1" -w -t "$2" -X "$3"
 }
 
 case $action in
@@ -45,27 +53,25 @@ save-node)
 restore-node)
     # Kube-OVN does not overwrite an existing CNI configuration.
     [ ! -e "$saved_configuration" ] || mv "$saved_configuration" "$configuration"
-    for table in ipsec tunnels load-balancers; do
-        nft delete table inet "weir-$table" 2> /dev/null || true
-    done
+    # The host firewall and the kube-proxy replacement stay, since Kube-OVN takes over neither.
+    nft list tables 2> /dev/null | grep ' weir-' | grep -vE ' weir-(host|services)$' | xargs -r -L 1 nft delete
     # Kube-OVN does not know Weir's filter chains, which close the database ports to pods.
     for iptables in iptables-legacy iptables-nft ip6tables-legacy ip6tables-nft; do
         for chain in INPUT FORWARD OUTPUT SUBNET-EGRESS SUBNET-INGRESS; do
-            "$iptables-save" 2> /dev/null | sed -n '/^\*filter/,/^COMMIT/p' | grep -q "^:OVN-$chain " || continue
-            "$iptables" -w -S | sed -n "s/^-A \(.* -j OVN-$chain\)\$/-D \1/p" | xargs -r -L 1 "$iptables" -w
-            "$iptables" -w -F "OVN-$chain"
-            "$iptables" -w -X "OVN-$chain"
+            remove_chain "$iptables" filter "OVN-$chain"
         done
+        remove_chain "$iptables" nat OVN-OUTPUT
     done
-    ;;
-prepare-switch)
-    # Weir's switch may be down, and restore-switch repeats this.
-    drop_wait_before_clear || true
     ;;
 restore-switch)
     drop_wait_before_clear
     for key in $(vsctl --bare --columns=external_ids list Open_vSwitch | grep -oE '(^| )weir-[^= ]+'); do
         vsctl remove Open_vSwitch . external_ids "\"$key\""
+    done
+    vsctl remove Open_vSwitch . external_ids ovn-bridge ovn-enable-flow-based-tunnels
+    # A set stays if Kube-OVN has not yet replaced the rules that use it.
+    for set in ovn40other-node-addr ovn60other-node-addr; do
+        ipset destroy $set 2> /dev/null || true
     done
     rm -rf /run/openvswitch/br-int.saved /run/openvswitch/br-int.saving
     ;;

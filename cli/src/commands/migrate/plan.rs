@@ -8,6 +8,7 @@ use super::api::{Api, is_recreated};
 use super::checks;
 use super::installation::{Installation, LEASE};
 use super::object::{find, id, kind};
+use super::order::Order;
 
 /// Kube-OVN's components that carry no traffic. The webhook's registration goes before its server.
 pub(super) const LEFTOVERS: [&str; 8] = [
@@ -48,6 +49,8 @@ pub(super) struct Plan {
     pub(super) leftovers: Vec<Value>,
     pub(super) old_permissions: Vec<Value>,
     pub(super) release_records: Vec<Value>,
+    #[serde(default)]
+    pub(super) order: Order,
 }
 
 /// The plan's objects by what happens to them.
@@ -97,6 +100,7 @@ impl Plan {
             leftovers,
             old_permissions: permissions.into_iter().filter_map(existing).collect(),
             release_records: found.release_records.iter().map(restorable).collect(),
+            order: Order::default(),
         })
     }
 

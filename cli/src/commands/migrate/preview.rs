@@ -9,6 +9,7 @@ use super::checks::compare_schemas;
 use super::database::{self, DATABASES};
 use super::installation::{AGENT, CONTROLLER, Installation};
 use super::object::{container, describe, items, pod_spec, volume, words};
+use super::order::{self, Releases};
 use super::plan::Plan;
 use crate::cluster::wait::Progress;
 
@@ -25,6 +26,7 @@ pub(super) struct Preview {
     pub(super) unknown_columns: Vec<String>,
     /// The CNI configuration on the first database node.
     pub(super) chain: Chain,
+    pub(super) releases: Releases,
 }
 
 /// Also proves that the image can be pulled, accepts the flags and can connect to the database.
@@ -112,6 +114,11 @@ fn query(api: &Api, found: &Installation, plan: &Plan) -> Result<Preview> {
         let read = ["sh", "-c", r#"[ ! -e "$0" ] || cat "$0""#, &chain::file(plan)?];
         preview.chain = Chain::parse(&api.exec(POD, READER, &read)?)?;
     }
+
+    preview.releases = Releases {
+        old: order::release(api, found.database_pod()?, "ovn-central")?,
+        new: order::release(api, POD, CONTAINER)?,
+    };
 
     // Deletions first.
     preview.northbound.sort_by_key(|row| (!row.starts_with("delete"), row.starts_with("add")));

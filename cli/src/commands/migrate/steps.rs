@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::order::Order;
+
 /// The steps of a migration, in order. Each can be repeated after an interruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -15,22 +17,32 @@ pub(super) enum Step {
     StartDatabases,
     StartController,
     SwitchNodes,
+    ReplaceDatabases,
     CleanUp,
 }
 
-/// `ovn-central` precedes the nodes: an `ovn-controller` of another version keeps its flows and waits.
-pub(super) const STEPS: [(Step, &str); 10] = [
-    (Step::PrepareNodes, "Pulling Weir's image on every node"),
-    (Step::RemoveRelease, "Removing Helm's records of the old release"),
-    (Step::RemoveLeftovers, "Removing the webhook, pinger, monitor and ovn-ic-controller"),
-    (Step::StopController, "Stopping Kube-OVN's controller"),
-    (Step::StopDatabases, "Stopping ovn-central and copying its files"),
-    (Step::ApplyDefinitions, "Replacing CRDs, RBAC and Services"),
-    (Step::StartDatabases, "Starting Weir's ovn-central"),
-    (Step::StartController, "Starting Weir's controller"),
-    (Step::SwitchNodes, "Switching the nodes"),
-    (Step::CleanUp, "Cleaning up"),
-];
+/// The steps of a migration, with their titles.
+pub(super) fn steps(order: &Order) -> Vec<(Step, &'static str)> {
+    let nodes_first = matches!(order, Order::NodesFirst { .. });
+    let start_central = "Starting Weir's ovn-central";
+
+    let mut steps = vec![
+        (Step::PrepareNodes, "Pulling Weir's image on every node"),
+        (Step::RemoveRelease, "Removing Helm's records of the old release"),
+        (Step::RemoveLeftovers, "Removing the webhook, pinger, monitor and ovn-ic-controller"),
+        (Step::StopController, "Stopping Kube-OVN's controller"),
+        (Step::StopDatabases, "Stopping ovn-central and copying its files"),
+        (Step::ApplyDefinitions, "Replacing CRDs, RBAC and Services"),
+        (Step::StartDatabases, if nodes_first { "Restarting Kube-OVN's ovn-central" } else { start_central }),
+        (Step::StartController, "Starting Weir's controller"),
+        (Step::SwitchNodes, "Switching the nodes"),
+    ];
+    if nodes_first {
+        steps.push((Step::ReplaceDatabases, start_central));
+    }
+    steps.push((Step::CleanUp, "Cleaning up"));
+    steps
+}
 
 /// The steps of a rollback, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -14,9 +14,10 @@ use super::database;
 use super::helper::{self, Helpers};
 use super::installation::{AGENT, CENTRAL, CONTROLLER, LEASE, OVS, OVS_DPDK};
 use super::object::{abridged, app, is_ready, is_workload, items, kind, name, same_program};
+use super::order::{DATABASES_CONFIG, Order};
 use super::plan::Plan;
 use super::ports::Ports;
-use super::steps::{STEPS, Step, Undo, undo};
+use super::steps::{Step, Undo, steps, undo};
 use super::workloads::{self, NodePods};
 use crate::cluster::wait::Progress;
 use crate::cluster::{MetaExt, NodeExt};
@@ -37,10 +38,11 @@ impl<'a> Switch<'a> {
     /// Runs the migration from the step that the state names.
     pub(super) fn migrate(&mut self) -> Result<()> {
         let first = self.state.step;
-        for (index, (step, title)) in STEPS.into_iter().enumerate().filter(|(_, (step, _))| *step >= first) {
+        let steps = steps(&self.plan.order);
+        for (index, &(step, title)) in steps.iter().enumerate().filter(|(_, (step, _))| *step >= first) {
             self.state.step = step;
             self.backup.save(STATE, &self.state)?;
-            eprintln!("[{}/{}] {title}", index + 1, STEPS.len());
+            eprintln!("[{}/{}] {title}", index + 1, steps.len());
             self.step(step)?;
         }
         self.state.finished = true;
@@ -92,7 +94,10 @@ impl<'a> Switch<'a> {
                 plan.member_nodes.iter().try_for_each(|node| helpers.run(node, "save-databases"))
             }
             Step::ApplyDefinitions => workloads::apply_definitions(api, &plan.wanted),
-            Step::StartDatabases => self.start_databases(plan.new_object(CENTRAL)?),
+            Step::StartDatabases => match &plan.order {
+                Order::DatabasesFirst => self.start_databases(plan.new_object(CENTRAL)?),
+                Order::NodesFirst { northd } => self.restart_old_databases(northd),
+            },
             Step::StartController => workloads::start(api, plan.new_object(CONTROLLER)?).map(drop),
             Step::SwitchNodes => {
                 // On each node it waits for Weir's agent, and so for the end of Kube-OVN's IKE daemon.
@@ -108,6 +113,7 @@ impl<'a> Switch<'a> {
                     pods.delete(&agents)
                 })
             }
+            Step::ReplaceDatabases => self.start_databases(plan.new_object(CENTRAL)?),
             Step::CleanUp => {
                 api.delete(&plan.old_permissions)?;
                 self.remove_helpers()
@@ -160,7 +166,6 @@ impl<'a> Switch<'a> {
                 let daemon_sets = [plan.old_object(OVS)?, plan.old_object(AGENT)?];
                 let daemon_sets = Vec::from_iter(daemon_sets.into_iter().chain(plan.old_object(OVS_DPDK)));
                 self.switch_nodes(&daemon_sets, &helpers, |pods, outdated| {
-                    helpers.run(pods.node, "prepare-switch")?;
                     pods.delete(outdated)?;
                     helpers.run(pods.node, "restore-node")?;
                     pods.wait_ready()?;
@@ -215,6 +220,18 @@ impl<'a> Switch<'a> {
             );
         }
         Ok(())
+    }
+
+    /// Runs Kube-OVN's `ovn-central` for the nodes of both kinds.
+    fn restart_old_databases(&self, northd: &str) -> Result<()> {
+        // Weir's daemons then let their ovn-controller follow this release.
+        let annotation = format!("ovn.kubernetes.io/northd-version={northd}");
+        self.api.run(&["annotate", "--overwrite", DATABASES_CONFIG, &annotation])?;
+
+        // It labels its own pods, and Weir's version of its ServiceAccount mounts no token.
+        let mut central = self.plan.old_object(CENTRAL)?.clone();
+        central["spec"]["template"]["spec"]["automountServiceAccountToken"] = true.into();
+        self.start_databases(&central)
     }
 
     /// Replaces the DaemonSets, then has `stop` remove each node's outdated pods and waits for the new ones.

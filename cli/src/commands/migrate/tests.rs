@@ -8,8 +8,9 @@ use serde_json::{Value, json};
 use super::flags::Flags;
 use super::installation::{AGENT, CENTRAL, CONTROLLER, Installation, OVS, OVS_DPDK};
 use super::object::{container, id, words};
+use super::order::{Order, Releases};
 use super::plan::Plan;
-use super::steps::{STEPS, Step, Undo, undo};
+use super::steps::{self, Step, Undo, undo};
 use super::{checks, database, preview, values};
 
 const STAND_INS: &str = include_str!("../../../../tests/e2e/lifecycle/migrate/kube-ovn.yaml");
@@ -387,7 +388,43 @@ fn a_rollback_undoes_only_what_has_begun() {
     );
     assert!(steps(Step::StartDatabases).contains(&Undo::RestoreDatabases));
     // Resuming compares steps.
-    assert!(STEPS.is_sorted() && steps(Step::CleanUp).is_sorted());
+    assert!(steps(Step::CleanUp).is_sorted());
+    for order in [Order::DatabasesFirst, Order::NodesFirst { northd: "25.03.0".into() }] {
+        assert!(steps::steps(&order).is_sorted());
+    }
+}
+
+#[rstest]
+#[case::rolling("25.03.0", json!({}), true, None)]
+#[case::same_release("26.03.1", json!({}), false, None)]
+#[case::too_old("22.12.3", json!({}), false, Some("no rolling upgrade"))]
+#[case::relays("25.03.0", json!({"ovn": {"relays": 1}}), false, Some("relays"))]
+#[case::certificates("25.03.0", json!({"tls": {"nodeCertificates": true}}), false, Some("node certificates"))]
+fn the_nodes_go_first_if_they_can(
+    #[case] old: &str,
+    #[case] overrides: Value,
+    #[case] nodes_first: bool,
+    #[case] reason: Option<&str>,
+) {
+    let found = installation(&[]);
+    let mut values = values::derive(&found).unwrap();
+    json_patch::merge(&mut values, &overrides);
+    let plan = Plan::new(&found, values, "kube-system", "weir").unwrap();
+    let releases = Releases { old: old.into(), new: "26.03.1".into() };
+
+    assert_eq!(releases.order(&plan) == Order::NodesFirst { northd: old.into() }, nodes_first);
+    match reason {
+        Some(reason) => assert!(releases.warning(&plan).unwrap().contains(reason)),
+        None => assert_eq!(releases.warning(&plan), None),
+    }
+}
+
+#[test]
+fn a_saved_plan_without_an_order_switches_the_databases_first() {
+    let mut saved = json!(plan(&installation(&[])));
+    saved.as_object_mut().unwrap().remove("order").unwrap();
+
+    assert_eq!(serde_json::from_value::<Plan>(saved).unwrap().order, Order::DatabasesFirst);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use lab::run::{capture, capture_with_input, command};
 use lab::{images, install, node, workspace_folder};
 use serde_json::{Value, json};
 
-const IMAGE: &str = "localhost/kube-ovn-stand-in:v1.16.2";
+pub(super) const IMAGE: &str = "localhost/kube-ovn-stand-in:v1.16.2";
 const SCRIPTS: [&str; 5] =
     ["start-db.sh", "start-ovs.sh", "start-controller.sh", "install-cni.sh", "start-cniserver.sh"];
 pub(crate) const RELEASE: &str = "kube-ovn";
@@ -44,6 +44,13 @@ pub(crate) fn install(cluster: &Cluster, shape: Shape, platform: &Value, scratch
         let mut ctr = command("ctr", ["--namespace", "k8s.io", "--address"]);
         capture(ctr.arg(node::wait_containerd(lab, node)?).args(["images", "tag", images::WEIR, IMAGE]))?;
     }
+    deploy(cluster, shape, platform, scratch)
+}
+
+/// The same, for nodes that have [`IMAGE`].
+pub(super) fn deploy(cluster: &Cluster, shape: Shape, platform: &Value, scratch: &Path) -> Result<()> {
+    let lab = &cluster.lab;
+    let nodes = cluster.nodes()?;
     let mut members = Vec::new();
     for node in &nodes[..shape.members] {
         cluster.kubectl(&[
