@@ -116,5 +116,7 @@ fn a_vm_keeps_its_addresses_until_it_is_deleted(cluster: &Cluster) -> Result<()>
 
 /// Leaves out tenants' DNS pods, which other tests create and delete meanwhile.
 fn restarts_of_the_chart(cluster: &Cluster) -> Result<Vec<(String, u64)>> {
-    Ok(cluster.restarts()?.into_iter().filter(|(pod, _)| !pod.starts_with("weir-dns-")).collect())
+    const DNS_PREFIXES: [&str; 3] = ["weir-dns-", "weir-routed-dns-", "vpc-dns-"];
+    let is_dns = |pod: &str| DNS_PREFIXES.iter().any(|prefix| pod.starts_with(prefix));
+    Ok(cluster.restarts()?.into_iter().filter(|(pod, _)| !is_dns(pod)).collect())
 }
