@@ -15,6 +15,7 @@ use cni::api::{
     ADD_PATH, CHECK_PATH, CheckRequest, CniRequest, CniResponse, DEL_PATH, GC_PATH, GcRequest, STATUS_PATH,
     StatusResponse,
 };
+use cni::error::code;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -60,7 +61,7 @@ fn failure(error: &PlugError) -> Response {
 fn decode<T: DeserializeOwned>(body: &Bytes) -> Result<T, PlugError> {
     serde_json::from_slice(body).map_err(|error| {
         PlugError::new(Stage::ValidateRequest, format!("failed to parse the request: {error}"))
-            .code(6)
+            .code(code::DECODING_FAILURE)
             .remedy("check that the caller is the CNI binary of this version or of Kube-OVN")
     })
 }

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use cni::api::{CniRequest, CniResponse, HostEnd};
+use cni::error::code;
 
 use super::bridge_probe::BridgeProbe;
 use super::choices::{answer, api_routes, redact, validate};
@@ -263,7 +264,7 @@ impl Plugger {
         if lookup.is_restricted(namespace).await.map_err(failed)? {
             let message = format!("namespace {namespace} is restricted, so its pods cannot use {what}");
             return Err(PlugError::new(Stage::ValidateRequest, message)
-                .code(7)
+                .code(code::INVALID_CONFIG)
                 .remedy("remove this network from the pod, or run the pod in another namespace"));
         }
         Ok(())
@@ -271,10 +272,10 @@ impl Plugger {
 
     pub(super) fn open_namespace(&self, request: &CniRequest) -> Result<Namespace, PlugError> {
         let namespace = Namespace::open(Path::new(&request.net_ns)).map_err(|error| {
-            failed(format!("failed to open the pod's network namespace: {error}")).code(8)
+            failed(format!("failed to open the pod's network namespace: {error}")).code(code::INVALID_NETNS)
         })?;
         if namespace == self.host.namespace {
-            return Err(failed("the pod's network namespace is the host's").code(8));
+            return Err(failed("the pod's network namespace is the host's").code(code::INVALID_NETNS));
         }
         Ok(namespace)
     }

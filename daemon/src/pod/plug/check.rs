@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use cni::api::{CheckRequest, CniRequest, ExpectedState, PLUGIN_TYPE, Route as ApiRoute};
+use cni::error::code;
 
 use super::del::ports_of_call;
 use super::error::{PlugError, Stage};
@@ -64,8 +65,8 @@ impl Plugger {
         if port.kind() == vhost::KIND {
             return Ok(());
         }
-        let namespace =
-            Namespace::open(Path::new(&request.net_ns)).map_err(|error| refused(error).code(8))?;
+        let namespace = Namespace::open(Path::new(&request.net_ns))
+            .map_err(|error| refused(error).code(code::INVALID_NETNS))?;
         let inside = Netlink::in_namespace(&namespace).await.map_err(refused)?;
         let link = inside
             .link(&request.if_name)

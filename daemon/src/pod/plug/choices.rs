@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use cni::api::{CniRequest, CniResponse, IpConfig, PLUGIN_TYPE};
+use cni::error::code;
 use ipnet::IpNet;
 
 use super::desired::DesiredInterface;
@@ -11,7 +12,8 @@ use super::{names, vhost};
 
 /// Validates the request fields that become names and paths.
 pub(super) fn validate(request: &CniRequest) -> Result<(), PlugError> {
-    let invalid = |message: &str| Err(PlugError::new(Stage::ValidateRequest, message).code(4));
+    let invalid =
+        |message: &str| Err(PlugError::new(Stage::ValidateRequest, message).code(code::INVALID_ENVIRONMENT));
     if !is_container_id(&request.container_id) {
         return invalid("container_id is empty or has characters other than letters, digits, '_', '.', '-'");
     }
@@ -33,7 +35,7 @@ pub(super) fn validate(request: &CniRequest) -> Result<(), PlugError> {
     }
     if !request.device_id.is_empty() || !request.vf_driver.is_empty() {
         let message = "hardware offload of SR-IOV virtual functions (deviceID, vf_driver) is not supported";
-        return Err(PlugError::new(Stage::ValidateRequest, message).code(7).remedy(
+        return Err(PlugError::new(Stage::ValidateRequest, message).code(code::INVALID_CONFIG).remedy(
             "remove deviceID and vf_driver, or use the plugin sriov or host-device with kube-ovn as its IPAM",
         ));
     }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use cni::api::CniRequest;
+use cni::error::code;
 use ovsdb::Operation;
 
 use super::device::delete_inside;
@@ -23,7 +24,9 @@ impl Plugger {
     pub async fn del(&self, request: &CniRequest) -> Result<(), PlugError> {
         if !choices::is_container_id(&request.container_id) {
             let message = format!("container_id {:?} is invalid", request.container_id);
-            return Err(PlugError::new(Stage::ValidateRequest, message).code(4).about(request));
+            return Err(PlugError::new(Stage::ValidateRequest, message)
+                .code(code::INVALID_ENVIRONMENT)
+                .about(request));
         }
         let _running = self.begin();
         self.locks.cancel_add(&request.container_id, &request.if_name);

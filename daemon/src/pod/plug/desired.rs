@@ -6,6 +6,7 @@
 use std::net::IpAddr;
 
 use cni::api::{CniRequest, PLUGIN_TYPE, Route as ApiRoute};
+use cni::error::code;
 use ipnet::IpNet;
 
 use super::error::{PlugError, Stage};
@@ -234,7 +235,7 @@ fn read(request: &CniRequest, pod: &PodView, as_before: Option<PortQos>) -> Resu
         (Ok(limits), _) => limits,
         (Err(_), Some(qos)) => limits::Limits { qos, ..limits::Limits::default() },
         (Err(error), None) => {
-            let refused = PlugError::new(Stage::ConfigureNic, error.to_string()).code(7);
+            let refused = PlugError::new(Stage::ConfigureNic, error.to_string()).code(code::INVALID_CONFIG);
             return Err(Stop::Fail(refused.remedy(error.remedy)));
         }
     };
@@ -285,7 +286,7 @@ fn obeys_runtime(request: &CniRequest, addresses: &[IpNet], mac: Mac) -> Result<
             Stage::ValidateRequest,
             format!("runtimeConfig.{what} requests {asked}, but the controller allocated {given}"),
         )
-        .code(7)
+        .code(code::INVALID_CONFIG)
         .remedy(
             "before creating the pod, set this network's ip_address and mac_address annotations, or ips \
              and mac in its k8s.v1.cni.cncf.io/networks entry",

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use cni::api::CniRequest;
+use cni::error::code;
 
 use super::add::{Made, failed};
 use super::error::PlugError;
@@ -145,6 +146,6 @@ fn is_managed(link: &Link, target: &Target<'_>) -> bool {
 
 fn of_another_plugin(target: &Target<'_>) -> PlugError {
     failed(format!("the pod already has an interface {} of another plugin", target.interface.name))
-        .code(7)
+        .code(code::INVALID_CONFIG)
         .remedy("keep one of the two networks that use this interface name")
 }

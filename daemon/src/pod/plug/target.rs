@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use cni::api::CniRequest;
+use cni::error::code;
 use ipnet::IpNet;
 
 use super::container::Interface;
@@ -158,10 +159,12 @@ impl<'a> Target<'a> {
                     "the pod has {family} addresses {addresses:?} but gateways {gateways:?} in subnet \
                      {subnet}: each address needs one"
                 );
-                return Err(PlugError::new(Stage::ConfigureNic, message).code(7).remedy(format!(
-                    "set one gateway per family of spec.cidrBlock in spec.gateway of subnet {subnet} and \
+                return Err(PlugError::new(Stage::ConfigureNic, message).code(code::INVALID_CONFIG).remedy(
+                    format!(
+                        "set one gateway per family of spec.cidrBlock in spec.gateway of subnet {subnet} and \
                      recreate the pod, or set spec.disableGatewayCheck"
-                )));
+                    ),
+                ));
             }
         }
         Ok(())
@@ -282,7 +285,7 @@ fn check_mtu(mtu: u32, wanted: &DesiredInterface, subnet: &SubnetView) -> Result
     if (1..IPV6_MIN_MTU).contains(&mtu) && wanted.addresses.iter().any(|net| net.addr().is_ipv6()) {
         let message = format!("subnet {} has MTU {mtu}, and IPv6 needs {IPV6_MIN_MTU}", subnet.name);
         return Err(PlugError::new(Stage::Mtu, message)
-            .code(7)
+            .code(code::INVALID_CONFIG)
             .remedy("raise spec.mtu of the subnet, or the MTU of the underlying network"));
     }
     Ok(())

@@ -6,6 +6,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use cni::error::code;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
 use crate::pod::plug::add::failed;
@@ -42,7 +43,7 @@ impl Folders {
         let source = self.pods.join(pod_uid).join("volumes/kubernetes.io~empty-dir").join(volume);
         if !source.symlink_metadata().is_ok_and(|found| found.is_dir()) {
             return Err(failed(format!("the pod has no emptyDir volume {volume} in {}", self.pods.display()))
-                .code(7)
+                .code(code::INVALID_CONFIG)
                 .remedy("add the volume to the pod and mount it in a container, or correct the chart value hostPaths.kubelet"));
         }
         let target = self.of_port(port);
@@ -55,7 +56,7 @@ impl Folders {
             |(path, options): &(PathBuf, String)| *path == target && options.contains("nosymfollow");
         if !mounts().map_err(refused)?.iter().any(is_safe) {
             return Err(failed("the kernel lacks the mount option nosymfollow, which vhost-user ports need")
-                .code(7)
+                .code(code::INVALID_CONFIG)
                 .remedy("use Linux 5.10 or later"));
         }
         Ok(())

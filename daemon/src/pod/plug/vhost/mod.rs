@@ -8,6 +8,7 @@ mod folders;
 use std::path::PathBuf;
 
 use cni::api::{CniRequest, CniResponse};
+use cni::error::code;
 use ovsdb::{Operation, Value};
 
 pub(crate) use self::folders::Folders;
@@ -42,7 +43,7 @@ impl<'a> Socket<'a> {
     pub(super) fn of(request: &'a CniRequest) -> Result<Option<Self>, PlugError> {
         let invalid = |message: String| {
             let remedy = "correct the configuration in the NetworkAttachmentDefinition";
-            Err(PlugError::new(Stage::ValidateRequest, message).code(7).remedy(remedy))
+            Err(PlugError::new(Stage::ValidateRequest, message).code(code::INVALID_CONFIG).remedy(remedy))
         };
         let consumption = request.vhost_user_socket_consumption.trim();
         let socket = if consumption.eq_ignore_ascii_case("kubevirt") {
@@ -91,20 +92,20 @@ impl Plugger {
         self.refuse_restricted(request, "vhost-user ports").await?;
         let view = self.ovs.view();
         let folders = self.vhost.as_ref().filter(|_| view.has_dpdk()).ok_or_else(|| {
-            failed("Open vSwitch on this node runs without DPDK, which vhost-user ports need").code(7).remedy(
+            failed("Open vSwitch on this node runs without DPDK, which vhost-user ports need").code(code::INVALID_CONFIG).remedy(
                 "set the chart value dpdk.enabled, and give the pod the nodeSelector ovn.kubernetes.io/ovs_dp_type=userspace",
             )
         })?;
         if wanted.qos.discipline.is_some() {
             return Err(failed("a vhost-user port can limit only the traffic that the pod sends")
-                .code(7)
+                .code(code::INVALID_CONFIG)
                 .remedy("remove this network's ingress_rate, latency, jitter, limit and loss annotations"));
         }
         target.take_port(&names::free(&view, &request.container_id, &wanted.if_name, names::HOST));
         let path = folders.of_port(&target.port).join(socket.file);
         if path.as_os_str().len() > MAX_PATH {
             let message = format!("the socket's path {} is longer than {MAX_PATH} bytes", path.display());
-            return Err(failed(message).code(7).remedy("shorten vhost_user_socket_name"));
+            return Err(failed(message).code(code::INVALID_CONFIG).remedy("shorten vhost_user_socket_name"));
         }
         let mut spec = port::spec(target);
         spec.kind = KIND.to_owned();
