@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crds::keys;
+use k8s_openapi::api::core::v1::{Container, SecurityContext};
 use serde_json::{Value, json};
 
 use super::report::{self, Outcome, conflict, invalid, pending};
@@ -110,14 +111,15 @@ pub(super) fn pods<'a>(view: &'a dyn View, namespace: &str, owner: &Meta) -> Vec
 
 /// The init container that sets which families a pod forwards: `none`, `ipv4` or `dual`. It is privileged because
 /// kubelets refuse these sysctls by default, and it has exited before anyone can `exec` into the pod's containers.
-pub(super) fn forwarding(image: &str, families: &str) -> Value {
-    json!({
-        "name": "forwarding",
-        "image": image,
-        "imagePullPolicy": "IfNotPresent",
-        "command": [AGENT, "forward", families],
-        "securityContext": { "privileged": true },
-    })
+pub(super) fn forwarding(image: &str, families: &str) -> Container {
+    Container {
+        name: "forwarding".into(),
+        image: Some(image.into()),
+        image_pull_policy: Some("IfNotPresent".into()),
+        command: Some(vec![AGENT.into(), "forward".into(), families.into()]),
+        security_context: Some(SecurityContext { privileged: Some(true), ..SecurityContext::default() }),
+        ..Container::default()
+    }
 }
 
 /// The NetworkAttachmentDefinition, as `NAMESPACE/NAME`, by which a pod joins an OVN subnet beside another plugin.

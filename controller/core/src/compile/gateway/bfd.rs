@@ -73,6 +73,6 @@ pub(super) fn configure(
         group.replicas.push(replica);
     }
     workload.annotate(&key, &owner.name);
-    workload.allow_frr();
+    workload.containers.runs_frr = true;
     workload.add_file(bfd::CONFIG_KEY, &json!(group));
 }

@@ -265,13 +265,9 @@ fn generate(
     let pod = &mut workload.template["spec"];
     pod["affinity"] = affinity;
     pod["tolerations"] = json!(spec.tolerations);
-    // It keeps forwarding until OVN has stopped using it.
-    pod["containers"][0]["lifecycle"] = json!({ "preStop": { "exec": { "command": ["sleep", "2"] } } });
-    if spec.resources.is_object() {
-        for list in ["containers", "initContainers"] {
-            pod[list][0]["resources"] = spec.resources.clone();
-        }
-    }
+    workload.containers.drains = true;
+    workload.containers.resources = spec.resources.is_object().then(|| spec.resources.clone());
+
     if let Some(timers) = timers(spec) {
         bfd::configure(view, &gateway.meta, timers, serving, &mut workload);
     }

@@ -2,6 +2,7 @@
 //! configure it through a ConfigMap.
 
 mod bfd;
+mod containers;
 pub(super) mod egress;
 pub(super) mod listed_eips;
 pub(super) mod nat;

@@ -177,8 +177,9 @@ fn generate(
         }
         workload.annotate(&keys::pod_key(&workload.internal, "ip_address"), &spec.lan_ip);
     }
+
+    workload.containers.agent_name = "vpc-nat-gw";
     let pod = &mut workload.template["spec"];
-    pod["containers"][0]["name"] = "vpc-nat-gw".into();
     pod["nodeSelector"] = json!(generated::selector(&spec.selector)?);
     pod["tolerations"] = json!(spec.tolerations);
     pod["affinity"] = affinity;

@@ -42,9 +42,7 @@ pub(super) fn attach(view: &dyn View, gateway: &VpcNatGateway, workload: &mut Wo
         let mut network = Network::default();
         network.cidrs = super::cidrs(view, name);
         network.gateways = net::parse_dual_ips(subnet.gateway()).unwrap_or_default().iter().collect();
-        if network.gateways.iter().any(|gateway| gateway.is_ipv6()) {
-            workload.template["spec"]["initContainers"][0]["command"][2] = "dual".into();
-        }
+        workload.containers.forwards_ipv6 |= network.gateways.iter().any(|gateway| gateway.is_ipv6());
         attached.push((provider, network));
     }
     if !attached.is_empty() {

@@ -1,13 +1,13 @@
 //! An egress gateway's `observability`: a second container, which serves metrics and logs connections.
 
-use crds::gateway::observability::{CONFIG_KEY, Log, PORT, Settings};
+use crds::gateway::observability::{CONFIG_KEY, Log, Settings};
 use serde_json::json;
 
 use super::workload::Workload;
 use crate::compile::generated;
 use crate::compile::report::{Outcome, invalid};
 use crate::compile::view::View;
-use crate::model::watched::{AGENT, VpcEgressGateway};
+use crate::model::watched::VpcEgressGateway;
 
 /// Invalid filters turn only the log off.
 pub(super) fn configure(view: &dyn View, gateway: &VpcEgressGateway, workload: &mut Workload<'_>) -> Outcome {
@@ -29,27 +29,7 @@ pub(super) fn configure(view: &dyn View, gateway: &VpcEgressGateway, workload: &
             json!({ "requests": { "cpu": "20m", "memory": "64Mi" }, "limits": { "cpu": "200m", "memory": "256Mi" } })
         }
     };
-    let pod = &mut workload.template["spec"];
-    let agent = &pod["containers"][0];
-    let mut observer = json!({
-        "name": "observability",
-        "command": [AGENT, "observe"],
-        "ports": [{ "name": "metrics", "containerPort": PORT, "protocol": "TCP" }],
-        "resources": resources,
-        "securityContext": {
-            "allowPrivilegeEscalation": false,
-            "readOnlyRootFilesystem": true,
-            "capabilities": { "drop": ["ALL"], "add": ["NET_ADMIN"] },
-        },
-    });
-    for field in ["image", "imagePullPolicy", "env", "volumeMounts"] {
-        if let Some(value) = agent.get(field) {
-            observer[field] = value.clone();
-        }
-    }
-    pod["containers"] = json!([agent, observer]);
-    if let Some(command) = pod["initContainers"][0]["command"].as_array_mut() {
-        command.push("--accounting".into());
-    }
+    workload.containers.observer_resources = Some(resources);
+
     log.map(drop).or_else(|problem| invalid(format!("observability.conntrack.log.{problem}")))
 }

@@ -5,34 +5,23 @@ use std::sync::Arc;
 
 use crds::bgp::{self, Routing};
 use crds::gateway::{
-    ATTACHED_INTERFACE, CONFIG_DIRECTORY, CONFIG_KEY, Config, EXTERNAL_INTERFACE, PRIMARY_NETWORK_VARIABLE,
-    Route, SECONDARY_VARIABLE,
+    ATTACHED_INTERFACE, CONFIG_KEY, Config, EXTERNAL_INTERFACE, PRIMARY_NETWORK_VARIABLE, Route,
+    SECONDARY_VARIABLE,
 };
 use crds::spec::SecretKey;
 use crds::{keys, net};
 use serde_json::{Value, json};
 
+use super::containers::Containers;
 use crate::compile::generated::{self, Generated};
 use crate::compile::report::{self, Outcome, found, invalid};
 use crate::compile::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
-use crate::model::watched::{AGENT, ConfigMap, Meta, Nad, NadKind};
+use crate::model::watched::{ConfigMap, Meta, Nad, NadKind};
 
 /// The API server's limit on the data of a ConfigMap.
 const MAX_CONFIG: usize = 1 << 20;
-/// zebra and bfdd do not start without SYS_ADMIN. The rest lets the agent run FRR as its own user; bgpd gets none of them.
-const FRR_CAPABILITIES: [&str; 9] = [
-    "NET_ADMIN",
-    "NET_RAW",
-    "SYS_ADMIN",
-    "NET_BIND_SERVICE",
-    "SETUID",
-    "SETGID",
-    "CHOWN",
-    "DAC_OVERRIDE",
-    "KILL",
-];
 
 /// A gateway's pods. The caller adds what is particular to its kind.
 pub(super) struct Workload<'a> {
@@ -48,7 +37,8 @@ pub(super) struct Workload<'a> {
     pub(super) config: Config,
     /// Set if it speaks BGP.
     pub(super) routing: Option<Routing>,
-    /// The pod template.
+    pub(super) containers: Containers,
+    /// The pod template, without its containers.
     pub(super) template: Value,
     /// Further entries of the ConfigMap.
     files: BTreeMap<&'static str, String>,
@@ -110,7 +100,19 @@ impl<'a> Workload<'a> {
                 config.routes.extend(via.map(|via| Route { cidr, via: *via }));
             }
         }
-        let families = if config.external_gateways.iter().any(|ip| ip.is_ipv6()) { "dual" } else { "ipv4" };
+
+        let mut containers = Containers {
+            image: image.to_string(),
+            agent_name: "gateway",
+            volume: "config",
+            forwards_ipv6: config.external_gateways.iter().any(|ip| ip.is_ipv6()),
+            ..Containers::default()
+        };
+        if secondary {
+            containers.variables.push(SECONDARY_VARIABLE);
+            containers.variables.extend(external.is_none().then_some(PRIMARY_NETWORK_VARIABLE));
+        }
+
         let mut template = json!({
             "metadata": {
                 "labels": { keys::OWNER_UID_LABEL: owner.uid },
@@ -124,33 +126,15 @@ impl<'a> Workload<'a> {
             "spec": {
                 "automountServiceAccountToken": false,
                 "terminationGracePeriodSeconds": 5,
-                "initContainers": [generated::forwarding(image, families)],
-                "containers": [{
-                    "name": "gateway",
-                    "image": image,
-                    "imagePullPolicy": "IfNotPresent",
-                    "command": [AGENT],
-                    "securityContext": {
-                        "allowPrivilegeEscalation": false,
-                        "capabilities": { "drop": ["ALL"], "add": ["NET_ADMIN", "NET_RAW"] },
-                    },
-                    "readinessProbe": { "exec": { "command": [AGENT, "ready"] }, "periodSeconds": 2, "timeoutSeconds": 5 },
-                    "volumeMounts": [{ "name": "config", "mountPath": CONFIG_DIRECTORY, "readOnly": true }],
-                }],
-                "volumes": [{ "name": "config", "configMap": { "name": config_map(&object).name } }],
+                "volumes": [{ "name": containers.volume, "configMap": { "name": config_map(&object).name } }],
             },
         });
-        let mut variables = vec![json!({ "name": SECONDARY_VARIABLE, "value": "true" })];
         if let Some(external) = external {
             let annotations = &mut template["metadata"]["annotations"];
             annotations[keys::pod_key(&provider, "logical_switch")] = external.into();
             annotations[keys::pod_key(&provider, "port_security")] = "false".into();
-        } else {
-            variables.push(json!({ "name": PRIMARY_NETWORK_VARIABLE, "value": "true" }));
         }
-        for list in ["containers", "initContainers"].into_iter().filter(|_| secondary) {
-            template["spec"][list][0]["env"] = json!(variables);
-        }
+
         let addressed = kind != NadKind::Other;
         Ok(Self {
             view,
@@ -161,6 +145,7 @@ impl<'a> Workload<'a> {
             addressed,
             config,
             routing: None,
+            containers,
             template,
             files: BTreeMap::new(),
         })
@@ -181,12 +166,6 @@ impl<'a> Workload<'a> {
         self.annotate(keys::NETWORKS, &networks);
     }
 
-    /// Gives the agent the capabilities that FRR needs.
-    pub(super) fn allow_frr(&mut self) {
-        self.template["spec"]["containers"][0]["securityContext"]["capabilities"]["add"] =
-            json!(FRR_CAPABILITIES);
-    }
-
     /// The routing that its pods have now.
     pub(super) fn last_routing(&self) -> Routing {
         let map = config_map(&self.object);
@@ -205,9 +184,7 @@ impl<'a> Workload<'a> {
         ]);
         let name = "config-and-password";
         self.template["spec"]["volumes"][0] = json!({ "name": name, "projected": { "sources": sources } });
-        for container in self.template["spec"]["containers"].as_array_mut().into_iter().flatten() {
-            container["volumeMounts"][0]["name"] = name.into();
-        }
+        self.containers.volume = name;
     }
 
     /// A term that keeps the pods on different nodes.
@@ -236,7 +213,7 @@ impl<'a> Workload<'a> {
                 self.mount_password(&secret);
             }
             self.annotate(keys::BGP_GATEWAY, &self.owner.uid);
-            self.allow_frr();
+            self.containers.runs_frr = true;
         }
         if data.values().map(String::len).sum::<usize>() > MAX_CONFIG {
             return invalid("its rules exceed the 1 MiB of a ConfigMap; move some to another gateway");
@@ -251,6 +228,8 @@ impl<'a> Workload<'a> {
                 rows::kube(facts, &report::reference(&**pod), &pod.meta.uid, Gate::Now, fields);
             }
         }
+
+        self.containers.write(&mut self.template["spec"]);
         for (key, value) in labels.as_object().into_iter().flatten() {
             self.template["metadata"]["labels"][key] = value.clone();
         }
