@@ -42,6 +42,7 @@ pub(crate) mod balancer;
 pub(crate) mod bandwidth;
 mod bgp_conf;
 mod cluster_dns;
+mod coredns;
 pub(crate) mod dhcp;
 mod egress_ip;
 mod eip;

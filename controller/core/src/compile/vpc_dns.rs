@@ -10,8 +10,7 @@ use serde_json::{Value, json};
 
 use super::generated::{self, Generated};
 use super::report::{self, Outcome, conflict, found, invalid, pending, problem};
-use super::rows;
-use super::steering;
+use super::{coredns, rows, steering};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::links::Link;
@@ -108,45 +107,25 @@ fn generate(view: &dyn View, dns: &VpcDns, facts: &mut Facts) -> Outcome<String>
             "ports": ports.map(|(name, port, protocol)| json!({ "name": name, "port": port, "protocol": protocol })),
         },
     });
-    let selector = json!({ "matchLabels": { "k8s-app": name } });
+
     // The rule's health checks stand in for probes, which would need --enable-tproxy.
+    let mount = json!({ "name": "vpc", "mountPath": "/etc/vpc-dns", "readOnly": true });
+    let mut container = coredns::container(image, &[mount]);
+    container["env"] = env;
+    container["ports"] = ports
+        .iter()
+        .map(|(name, port, protocol)| json!({ "name": name, "containerPort": port, "protocol": protocol }))
+        .collect();
+
     let mut template = json!({
-        "metadata": {
-            "labels": { "k8s-app": name, keys::OWNER_UID_LABEL: dns.meta.uid },
-            "annotations": annotations,
-        },
+        "metadata": { "labels": { keys::OWNER_UID_LABEL: dns.meta.uid }, "annotations": annotations },
         "spec": {
             "serviceAccountName": "vpc-dns",
             "dnsPolicy": "Default",
-            "nodeSelector": { "kubernetes.io/os": "linux" },
-            "topologySpreadConstraints": [{
-                "maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "ScheduleAnyway",
-                "labelSelector": selector,
-            }],
-            "containers": [{
-                "name": "coredns",
-                "image": image,
-                "imagePullPolicy": "IfNotPresent",
-                "args": ["-conf", "/etc/coredns/Corefile"],
-                "env": env,
-                "ports": ports.map(|(name, port, protocol)| json!({ "name": name, "containerPort": port, "protocol": protocol })),
-                "resources": { "requests": { "cpu": "10m", "memory": "70Mi" } },
-                "securityContext": {
-                    "allowPrivilegeEscalation": false,
-                    "readOnlyRootFilesystem": true,
-                    "capabilities": { "add": ["NET_BIND_SERVICE"], "drop": ["ALL"] },
-                },
-                "volumeMounts": [
-                    { "name": "config", "mountPath": "/etc/coredns", "readOnly": true },
-                    { "name": "vpc", "mountPath": "/etc/vpc-dns", "readOnly": true },
-                ],
-            }],
+            "containers": [container],
             "volumes": [
                 { "name": "config", "configMap": { "name": corefile } },
-                { "name": "vpc", "downwardAPI": { "items": [{
-                    "path": "namespaces",
-                    "fieldRef": { "fieldPath": format!("metadata.annotations['{}']", keys::DNS_NAMESPACES) },
-                }] } },
+                coredns::annotation_volume("vpc", "namespaces", keys::DNS_NAMESPACES),
             ],
         },
     });
@@ -154,10 +133,8 @@ fn generate(view: &dyn View, dns: &VpcDns, facts: &mut Facts) -> Outcome<String>
         template["spec"]["initContainers"] = json!([generated::forwarding(&view.config().image, "none")]);
     }
     let replicas = if spec.replicas == 0 { 2 } else { spec.replicas };
-    let deployment = json!({
-        "metadata": { "labels": labels },
-        "spec": { "replicas": replicas, "selector": selector, "template": template },
-    });
+    let deployment = coredns::deployment(&name, &labels, replicas, template);
+
     generated.apply(facts, ObjectRef::cluster(Kind::SwitchLbRule, &*name), rule)?;
     generated.apply(facts, ObjectRef::namespaced(Kind::Deployment, namespace.clone(), &*name), deployment)?;
     generated.prune(facts);

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::compile::report::Outcome;
 use crate::compile::service_link::{Link, settings, shared};
-use crate::compile::vpc_dns;
+use crate::compile::{coredns, vpc_dns};
 
 /// The pod's own resolver is the cluster's DNS.
 const FORWARD: &str = "forward . /etc/resolv.conf {\n        max_concurrent 200\n    }";
@@ -72,42 +72,22 @@ fn reverse_name(ip: &IpAddr) -> String {
 }
 
 pub(super) fn deployment(link: &Link<'_>, dns: &LinkDns, name: &str) -> Outcome<Value> {
-    let selector = json!({ "matchLabels": { "k8s-app": name } });
-    let container = json!({
-        "name": "coredns",
-        "image": super::image(link.view, dns)?,
-        "imagePullPolicy": "IfNotPresent",
-        "args": ["-conf", "/etc/coredns/Corefile"],
-        "resources": { "requests": { "cpu": "10m", "memory": "70Mi" } },
-        "readinessProbe": { "httpGet": { "path": "/ready", "port": 8181 }, "periodSeconds": 3, "timeoutSeconds": 3 },
-        "securityContext": {
-            "allowPrivilegeEscalation": false,
-            "readOnlyRootFilesystem": true,
-            "capabilities": { "add": ["NET_BIND_SERVICE"], "drop": ["ALL"] },
-        },
-        "volumeMounts": [{ "name": "config", "mountPath": "/etc/coredns", "readOnly": true }],
-    });
+    let mut container = coredns::container(super::image(link.view, dns)?, &[]);
+    container["readinessProbe"] =
+        json!({ "httpGet": { "path": "/ready", "port": 8181 }, "periodSeconds": 3, "timeoutSeconds": 3 });
+
     let template = json!({
         "metadata": {
-            "labels": { "k8s-app": name, keys::SERVICE_LINK_LABEL: "dns", keys::OWNER_UID_LABEL: link.vpc.meta.uid },
+            "labels": { keys::SERVICE_LINK_LABEL: "dns", keys::OWNER_UID_LABEL: link.vpc.meta.uid },
             "annotations": { keys::COREFILE: corefile(link, dns)? },
         },
         "spec": {
             "serviceAccountName": "weir-tenant-dns",
-            "nodeSelector": { "kubernetes.io/os": "linux" },
-            "topologySpreadConstraints": [{
-                "maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "ScheduleAnyway",
-                "labelSelector": selector,
-            }],
             "containers": [container],
-            "volumes": [{ "name": "config", "downwardAPI": { "items": [{
-                "path": "Corefile",
-                "fieldRef": { "fieldPath": format!("metadata.annotations['{}']", keys::COREFILE) },
-            }] } }],
+            "volumes": [coredns::annotation_volume("config", "Corefile", keys::COREFILE)],
         },
     });
-    Ok(json!({
-        "metadata": { "labels": { keys::SERVICE_LINK_LABEL: "dns" } },
-        "spec": { "replicas": dns.replicas.unwrap_or(1), "selector": selector, "template": template },
-    }))
+
+    let labels = json!({ keys::SERVICE_LINK_LABEL: "dns" });
+    Ok(coredns::deployment(name, &labels, dns.replicas.unwrap_or(1), template))
 }
