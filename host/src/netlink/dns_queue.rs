@@ -1,20 +1,18 @@
 //! Passes a namespace's DNS packets through this process, by a netfilter queue.
 //!
-//! Packets go on unseen if they exceed a rate, if the queue is full, or once the process has ended. The constants are from
-//! `linux/netfilter/nfnetlink_queue.h`.
+//! Packets go on unseen if they exceed a rate, if the queue is full, or once the process has ended.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 
-use netlink_packet_core::NLM_F_ACK;
 use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
 use super::owned_table::{
-    self, Chain, EQUAL, OUTPUT, PREROUTING, PROTOCOL, REGISTER, REQUEST, TRANSPORT, attribute, expression,
-    header, meta, number, text,
+    self, Chain, EQUAL, OUTPUT, PREROUTING, PROTOCOL, REGISTER, TRANSPORT, attribute, expression, header,
+    meta, number, text,
 };
-use super::wire::{attributes, messages, put_message};
+use super::queue_messages::{self, FLAG_MASK, FLAGS, MAX_LENGTH, PAYLOAD};
 
 const TABLE: &str = "weir-dns";
 const QUEUE: u16 = 0x5765;
@@ -24,18 +22,8 @@ const DNS_PORT: u16 = 53;
 const PRIORITY: i32 = -350;
 const PACKETS_PER_SECOND: u32 = 5000;
 const MAX_WAITING: u32 = 256;
-/// `NFNL_SUBSYS_QUEUE << 8 | NFQNL_MSG_*`.
-const PACKET: u16 = 3 << 8;
-const VERDICT: u16 = PACKET | 1;
-const CONFIGURE: u16 = PACKET | 2;
-/// `NFQA_*`.
-const PACKET_HEADER: u16 = 1;
-const VERDICT_HEADER: u16 = 2;
-const INPUT_DEVICE: u16 = 5;
-const PAYLOAD: u16 = 10;
-/// `NFQNL_CFG_CMD_BIND`, `NFQNL_COPY_PACKET` with the largest size, `NFQA_CFG_F_FAIL_OPEN` and `NFT_QUEUE_FLAG_BYPASS`.
-const BIND: [u8; 4] = [1, 0, 0, 0];
-const COPY_WHOLE: [u8; 5] = [0, 0, 0xff, 0xff, 2];
+const WHOLE_PACKET: u32 = 0xffff;
+/// `NFQA_CFG_F_FAIL_OPEN` and `NFT_QUEUE_FLAG_BYPASS`.
 const FAIL_OPEN: u32 = 1;
 const BYPASS: u16 = 1;
 const MAX_MESSAGE: usize = 68 << 10;
@@ -58,13 +46,6 @@ pub struct QueuedPacket {
 pub struct DnsQueue {
     socket: Socket,
     _table: Socket,
-}
-
-fn send(socket: &Socket, kind: u16, flags: u16, parts: &[Vec<u8>]) -> io::Result<()> {
-    let body = [&[0, 0], &QUEUE.to_be_bytes()[..], &parts.concat()].concat();
-    let mut message = Vec::new();
-    put_message(&mut message, kind, REQUEST | flags, &body);
-    socket.send(&message, 0).map(drop)
 }
 
 fn create_table(enqueue: &[u8]) -> io::Result<Socket> {
@@ -98,14 +79,10 @@ impl DnsQueue {
         let mut socket = Socket::new(NETLINK_NETFILTER)?;
         socket.bind_auto()?;
         socket.set_no_enobufs(true)?;
-        let settings = [
-            attribute(1, &BIND),
-            attribute(2, &COPY_WHOLE),
-            number(3, MAX_WAITING),
-            number(4, FAIL_OPEN),
-            number(5, FAIL_OPEN),
-        ];
-        send(&socket, CONFIGURE, NLM_F_ACK, &settings)?;
+
+        let settings =
+            [number(MAX_LENGTH, MAX_WAITING), number(FLAG_MASK, FAIL_OPEN), number(FLAGS, FAIL_OPEN)];
+        queue_messages::bind(&socket, QUEUE, WHOLE_PACKET, &settings.concat())?;
         owned_table::acknowledgement(&socket)?;
 
         let native =
@@ -128,8 +105,7 @@ impl DnsQueue {
             buffer.clear();
             self.socket.recv(&mut buffer, libc::MSG_DONTWAIT)?;
             // Other messages are errors for the verdicts of packets that the kernel has flushed.
-            let message = messages(&buffer).find(|message| message.kind == PACKET);
-            if let Some(packet) = message.and_then(|message| parse(message.body.get(4..)?)) {
+            if let Some(packet) = queue_messages::packet(&buffer) {
                 return Ok(packet);
             }
         }
@@ -141,7 +117,7 @@ impl DnsQueue {
     /// If the request cannot be sent.
     pub fn release(&self, id: u32, replacement: Option<&[u8]>) -> io::Result<()> {
         let payload = replacement.map(|bytes| attribute(PAYLOAD, bytes)).unwrap_or_default();
-        send(&self.socket, VERDICT, 0, &[verdict(libc::NF_ACCEPT, id), payload])
+        queue_messages::decide(&self.socket, QUEUE, id, libc::NF_ACCEPT, &payload)
     }
 
     /// Drops a packet.
@@ -149,7 +125,7 @@ impl DnsQueue {
     /// # Errors
     /// If the request cannot be sent.
     pub fn discard(&self, id: u32) -> io::Result<()> {
-        send(&self.socket, VERDICT, 0, &[verdict(libc::NF_DROP, id)])
+        queue_messages::decide(&self.socket, QUEUE, id, libc::NF_DROP, &[])
     }
 }
 
@@ -157,18 +133,4 @@ impl AsFd for DnsQueue {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
     }
-}
-
-fn verdict(code: i32, id: u32) -> Vec<u8> {
-    attribute(VERDICT_HEADER, &[code.to_be_bytes(), id.to_be_bytes()].concat())
-}
-
-fn parse(body: &[u8]) -> Option<QueuedPacket> {
-    let value = |wanted| attributes(body).find(|(kind, _)| *kind == wanted).map(|(_, value)| value);
-    let integer = |wanted| value(wanted)?.first_chunk().copied().map(u32::from_be_bytes);
-    Some(QueuedPacket {
-        id: integer(PACKET_HEADER)?,
-        arrived_on: integer(INPUT_DEVICE),
-        bytes: value(PAYLOAD).unwrap_or_default().to_vec(),
-    })
 }

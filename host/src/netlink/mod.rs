@@ -19,6 +19,7 @@ mod owned_table;
 mod peer;
 mod place;
 mod queue;
+mod queue_messages;
 mod redirect;
 mod route;
 mod rule;
