@@ -8,6 +8,7 @@ use anyhow::{Context, Result};
 use clap::ValueEnum;
 use serde_json::Value;
 
+use crate::cluster::workloads::MAIN_PODS;
 use crate::cluster::workloads::{OVS, SWITCH_PODS};
 use crate::cluster::{Cluster, Container, PodExt};
 use crate::util::output::print;
@@ -144,7 +145,7 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
     }
     if wanted(Part::KubeOvn) {
         let kinds: Vec<_> = crds::KINDS.iter().map(|kind| format!("{}.kubeovn.io", kind.plural)).collect();
-        let own = "--selector=app in (kube-ovn-controller,kube-ovn-cni,ovn-central,ovs,ovs-dpdk)";
+        let own: &str = &format!("--selector={MAIN_PODS}");
         for (name, kinds, flag) in [
             ("resources.json", kinds, "--all-namespaces"),
             ("nodes.json", vec!["nodes".into()], "--all-namespaces"),

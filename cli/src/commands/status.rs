@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::recipient::Recipient;
 use crate::cluster::database::storage;
 use crate::cluster::wait::Wait;
-use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, Name, OVS, OVS_DPDK};
+use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, MAIN_PODS, Name, OVS, OVS_DPDK};
 use crate::cluster::{Cluster, EventExt, MetaExt, Object, PodExt, of_kind, resource};
 use crate::health::{Failing, Snapshot, Usage, ipsec, routing};
 use crate::util::json::{field, items};
@@ -137,7 +137,7 @@ fn run_verbose(cluster: &Cluster, recipient: &Recipient) -> Result<ExitCode> {
 
 fn summarize(cluster: &Cluster, recipient: &Recipient) -> Result<Summary> {
     let replicas = replicas(&cluster.list_any(&[resource::<Deployment>(), resource::<DaemonSet>()], &[])?);
-    let pods = cluster.pods("app in (ovn-central,ovs,ovs-dpdk,kube-ovn-controller,kube-ovn-cni)")?;
+    let pods = cluster.pods(MAIN_PODS)?;
     let workloads = COMPONENTS.map(|component| replicas.iter().find(|it| it.workload == component.name));
     ensure!(
         workloads.iter().any(Option::is_some),

@@ -17,7 +17,7 @@ use anyhow::{Result, bail, ensure};
 use k8s_openapi::api::apps::v1::DaemonSet;
 
 use self::workloads::{Installation, Templates};
-use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, IPSEC, Name, OVS, OVS_DPDK};
+use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, IPSEC, Name, OVS};
 use crate::cluster::{Cluster, Connection, NodeExt, Nodes};
 use crate::util::output::say;
 
@@ -142,9 +142,8 @@ async fn restore_nodes(
             list.concat()
         );
     }
-    installation.stop(OVS, options.force).await?;
-    if templates.has_dpdk {
-        installation.stop(OVS_DPDK, options.force).await?;
+    for switch in &templates.switches {
+        installation.stop(*switch, options.force).await?;
     }
     installation.stop(CENTRAL, options.force).await?;
     if options.purge && (templates.ovs.is_none() || templates.central.is_none()) {

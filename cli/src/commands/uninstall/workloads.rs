@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::{is_reachable, nodes};
 use crate::cluster::wait::{self, Progress};
-use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, Name, OVS, OVS_DPDK, SWITCH_PODS};
+use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, Name, OVS, OVS_DPDK, SWITCH_PODS, switches};
 use crate::cluster::{Connection, PodExt, unless_gone};
 use crate::util::output::say;
 
@@ -29,7 +29,7 @@ pub(super) struct Templates {
     pub(super) daemon: Option<PodSpec>,
     pub(super) ovs: Option<PodSpec>,
     pub(super) central: Option<PodSpec>,
-    pub(super) has_dpdk: bool,
+    pub(super) switches: Vec<Name>,
     pub(super) ovs_stopped: bool,
     pub(super) helm_release: Option<String>,
 }
@@ -67,8 +67,8 @@ impl Installation<'_> {
         let selector = ovs.as_ref().and_then(|pod| pod.node_selector.as_ref());
         let ovs_stopped = selector.is_some_and(|selector| selector.contains_key(STOPPED));
         let central = central.and_then(|deployment| deployment.spec?.template.spec);
-        let has_dpdk = self.connection.api::<DaemonSet>().get_opt(OVS_DPDK.name).await?.is_some();
-        Ok(Templates { daemon, ovs, central, has_dpdk, ovs_stopped, helm_release })
+        let switches = switches(self.connection).await?;
+        Ok(Templates { daemon, ovs, central, switches, ovs_stopped, helm_release })
     }
 
     /// The nodes that run or ran Weir: the reachable ones and the others.

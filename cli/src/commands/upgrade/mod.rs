@@ -19,7 +19,7 @@ use kube::api::{DeleteParams, Preconditions};
 use self::plan::Step;
 use self::state::{PodState, Workload};
 use crate::cluster::wait::{self, Progress};
-use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, Name, OVS, OVS_DPDK};
+use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, Name, switches};
 use crate::cluster::{Cluster, Connection, pull};
 use crate::util::output::say;
 
@@ -87,7 +87,7 @@ pub(crate) async fn finish(connection: &Connection<'_>, pace: &Pace) -> Result<(
     if !nodes_first {
         rollout.wait_rolled_out(CENTRAL).await?;
     }
-    for switch in rollout.switches().await? {
+    for switch in switches(connection).await? {
         rollout.restart(switch).await?;
         rollout.wait_rolled_out(switch).await?;
     }
@@ -117,15 +117,8 @@ impl Rollout<'_> {
         state::workload(self.connection, name, &self.pace.skip_node).await
     }
 
-    /// The DaemonSets that run Open vSwitch.
-    async fn switches(&self) -> Result<Vec<Name>> {
-        let dpdk =
-            self.connection.api::<k8s_openapi::api::apps::v1::DaemonSet>().get_opt(OVS_DPDK.name).await?;
-        Ok([OVS].into_iter().chain(dpdk.map(|_| OVS_DPDK)).collect())
-    }
-
     async fn preview(&self) -> Result<()> {
-        for name in [vec![CENTRAL], self.switches().await?, vec![CONTROLLER, DAEMON]].concat() {
+        for name in [vec![CENTRAL], switches(self.connection).await?, vec![CONTROLLER, DAEMON]].concat() {
             let workload = self.read(name).await?;
             if name.is_switch() {
                 for pod in plan::outdated(&workload) {
