@@ -381,5 +381,5 @@ fn the_world_gets_no_more_methods() {
     let texts = files.filter_map(|file| std::fs::read_to_string(file.unwrap().path()).ok());
     let methods: usize =
         texts.map(|text| text.split("\nimpl World {").skip(1).map(block).sum::<usize>()).sum();
-    assert!(methods <= 320, "`World` has {methods} methods; put new ones on the state that they use");
+    assert!(methods <= 308, "`World` has {methods} methods; put new ones on the state that they use");
 }
