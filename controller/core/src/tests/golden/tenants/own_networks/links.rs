@@ -276,6 +276,15 @@ fn a_guest_exports_within_what_the_owner_leaves_and_only_while_it_is_a_guest() {
     assert!(!is_exported(&bench));
 }
 
+/// The rate of a QoS row, in kbit/s.
+fn qos_rate(bench: &Bench, direction: &str, priority: i64) -> Option<i64> {
+    let rows = bench.rows("QoS");
+    let row = rows
+        .iter()
+        .find(|row| row.str("direction") == Some(direction) && row.i64("priority") == Some(priority));
+    row.unwrap().get("bandwidth")?.as_map()?.get(&ovsdb::Atom::from("rate"))?.as_i64()
+}
+
 #[test]
 fn limits_follow_the_class_and_the_eip() {
     let mut bench = with_class();
@@ -294,6 +303,10 @@ fn limits_follow_the_class_and_the_eip() {
             "to-lport 2001"
         ]
     );
+    assert_eq!(qos_rate(&bench, "from-lport", 2000), Some(10_000), "the class's egress");
+    assert_eq!(qos_rate(&bench, "to-lport", 2000), Some(20_000), "the class's ingress");
+    assert_eq!(qos_rate(&bench, "to-lport", 1000), Some(5000), "the EIP's egress");
+    assert_eq!(qos_rate(&bench, "to-lport", 1001), None, "ICMP is exempt");
     assert_quiet(&mut bench);
     change(&mut bench, &class(), json!({ "externalBandwidth": null }));
     change(&mut bench, &eip, json!({ "bandwidth": null }));
