@@ -109,7 +109,7 @@ async fn write(
         match api.create(VPCS, &vpc, TIMEOUT).await {
             // The name is invalid or taken.
             Err(error) if matches!(error.code(), Some(400 | 409 | 422)) => {
-                warn!(router = name, %error, "cannot show the router as a Vpc");
+                warn!(router = name, %error, "cannot represent this external router as a Vpc object");
                 return Ok(());
             }
             result => drop(result?),

@@ -14,7 +14,7 @@ use crate::model::compiled::{Facts, Kind, RowKey, Table};
 
 /// Name prefix of these meters, and of the `Copp` rows that refer to them.
 pub const PREFIX: &str = "weir_limit_";
-/// Name prefix of the shared ones.
+/// Name prefix of shared meters.
 pub const SHARED_PREFIX: &str = "weir_limit_shared_";
 /// The number of shared `Copp` rows.
 pub const SHARED_SETS: usize = 32;
