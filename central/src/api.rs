@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use crds::keys::NORTHD_VERSION;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kube::ResourceExt;
 use kube::api::{ListParams, Patch, PatchParams};
@@ -17,7 +18,6 @@ use crate::settings::{Database, Settings, parse_members};
 use crate::state::{Local, Report, Shared, Source};
 
 const CONFIG_MAP: &str = "ovn-databases";
-const NORTHD_VERSION: &str = "ovn.kubernetes.io/northd-version";
 const INTERVAL: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(3);
 

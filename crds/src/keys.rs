@@ -320,6 +320,8 @@ keys! {
     IC_CONFIG = "ic-config";
     /// ConfigMap `ovn-ic-config`: the state of the interconnection as JSON, written by `ovn-central`.
     IC_STATE = "ic-state";
+    /// ConfigMap `ovn-databases`: the internal version of ovn-northd.
+    NORTHD_VERSION = "northd-version";
 }
 
 /// An address as the value of a label, which may neither hold a colon nor begin or end with

@@ -1,11 +1,12 @@
 //! The version of ovn-northd, which weir-central publishes so that nodes need not query the southbound database.
 
+use crds::keys;
 use kube::Client;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 use super::reflect::Reflector;
-use super::views::{named, text};
+use super::views::named;
 
 /// The ConfigMap `ovn-databases`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,9 +19,8 @@ impl NorthdView {
     /// Decodes the JSON object.
     pub(super) fn project(value: &Value) -> Result<Self, String> {
         named(value)?;
-        Ok(Self {
-            version: text(value, "/metadata/annotations/ovn.kubernetes.io~1northd-version").to_owned(),
-        })
+        let version = value["metadata"]["annotations"][keys::NORTHD_VERSION].as_str();
+        Ok(Self { version: version.unwrap_or_default().to_owned() })
     }
 }
 

@@ -225,7 +225,7 @@ impl<'a> Switch<'a> {
     /// Runs Kube-OVN's `ovn-central` for the nodes of both kinds.
     fn restart_old_databases(&self, northd: &str) -> Result<()> {
         // Weir's daemons then let their ovn-controller follow this release.
-        let annotation = format!("ovn.kubernetes.io/northd-version={northd}");
+        let annotation = format!("{}={northd}", crds::keys::NORTHD_VERSION);
         self.api.run(&["annotate", "--overwrite", DATABASES_CONFIG, &annotation])?;
 
         // It labels its own pods, and Weir's version of its ServiceAccount mounts no token.

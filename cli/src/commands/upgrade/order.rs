@@ -1,7 +1,7 @@
 //! Chooses between OVN's two upgrade orders. For the rolling one, ovn-central is paused until the nodes are done.
 
 use anyhow::{Context, Result, ensure};
-use crds::ovn_release;
+use crds::{keys, ovn_release};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::ResourceExt;
@@ -22,7 +22,7 @@ pub(super) async fn prepare(connection: &Connection<'_>, version: Option<&str>) 
         .context("failed to run ovn-controller; give the new image's OVN version, as in --prepare=25.03.1")?;
     ensure!(ovn_release::parse(&new).is_some(), "{new} is not an OVN version, such as 25.03.1");
     let config = connection.api::<ConfigMap>().get_opt("ovn-databases").await?;
-    let old = config.and_then(|config| config.annotations().get("ovn.kubernetes.io/northd-version").cloned());
+    let old = config.and_then(|config| config.annotations().get(keys::NORTHD_VERSION).cloned());
     let rolling = old.is_some_and(|old| ovn_release::is_rolling_upgrade(&old, &new));
     say(format!("OVN {new}: the {} are upgraded first", if rolling { "nodes" } else { "databases" }));
     hold(connection, rolling).await

@@ -54,7 +54,7 @@ const SETTINGS: &[(&str, &[Kind])] = {
 
 /// Keys beyond [`keys::ALL`] that the chart, the CLI, the controller or Kube-OVN writes.
 const WRITTEN: &str = "cni-configuration migration-backup-dir nb-holders nb-member nb-source nodes-first \
-    northd-version sb-holders sb-member sb-source tls-updated uninstalling \
+    sb-holders sb-member sb-source tls-updated uninstalling \
     load_balancer_assigned vpc_cidrs vpc_eip vpc_nat vpc_nat_gw_init";
 
 /// All known names without the prefix, and the kinds of those that are settings.
