@@ -42,22 +42,30 @@ pub(in crate::compile) fn join(
         unrouted.map(|problem| format!("EgressIP {} has no effect: {}", oldest.meta.name, problem.message));
 
     let addresses: Vec<IpAddr> = addresses.collect();
+    let mut enter = |name: &str, role| {
+        facts.entries.extend(addresses.iter().map(|ip| rows::address(&set_name(name, role), *ip)));
+    };
+
+    // Only an EgressIP with settings in effect selects pods, so they need parsing only to rank several.
+    if objects.len() == 1 {
+        enter(&oldest.meta.name, ALL);
+        enter(&oldest.meta.name, FIRST);
+        return Joined { is_steered: true, warning };
+    }
+
     let mut older: Vec<(&str, EgressSettings)> = Vec::new();
     for egress in objects {
         let Some(settings) = EgressSettings::in_effect(egress) else { continue };
         let name = &*egress.meta.name;
-        let mut enter = |role| {
-            facts.entries.extend(addresses.iter().map(|ip| rows::address(&set_name(name, role), *ip)));
-        };
 
-        enter(ALL);
+        enter(name, ALL);
         match older.iter().find(|(_, other)| other.competes_with(&settings)) {
             Some((winner, _)) => {
                 let message =
                     format!("EgressIP {name} yields to the older {winner} for the destinations of both");
                 warning.get_or_insert(message);
             }
-            None => enter(FIRST),
+            None => enter(name, FIRST),
         }
         older.push((name, settings));
     }
