@@ -1,4 +1,4 @@
-//! Runs the commands in `docs/design/course-lab.md` and compares their output.
+//! Runs the commands in `cni/by-hand.md` and compares their output.
 
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, SYSTEM};
@@ -46,10 +46,10 @@ fn the_cni_walkthrough_works_as_documented(cluster: &Cluster) -> Result<()> {
     let family = cluster.lab.plan.family;
     if !family.v4() {
         // The page's URLs and routes are IPv4; `families` and `lab show` cover IPv6.
-        say("skipped: docs/design/course-lab.md needs IPv4");
+        say("skipped: cni/by-hand.md needs IPv4");
         return Ok(());
     }
-    let page = lab::workspace_folder().join("docs/design/course-lab.md");
+    let page = lab::workspace_folder().join("cni/by-hand.md");
     let page = std::fs::read_to_string(&page).with_context(|| format!("cannot read {}", page.display()))?;
     let steps = document::steps(&page)?;
     ensure!(steps.len() > 20, "only {} steps in the page", steps.len());
@@ -57,6 +57,6 @@ fn the_cni_walkthrough_works_as_documented(cluster: &Cluster) -> Result<()> {
     for step in &steps {
         document::run(cluster, step)?;
     }
-    say(format!("ran {} steps of docs/design/course-lab.md", steps.len()));
+    say(format!("ran {} steps of cni/by-hand.md", steps.len()));
     Ok(())
 }
