@@ -8,8 +8,7 @@ use anyhow::{Context, Result};
 use clap::ValueEnum;
 use serde_json::Value;
 
-use crate::cluster::workloads::MAIN_PODS;
-use crate::cluster::workloads::{OVS, SWITCH_PODS};
+use crate::cluster::workloads::{MAIN_PODS, OVS, SWITCH_PODS};
 use crate::cluster::{Cluster, Container, PodExt};
 use crate::util::output::print;
 

@@ -17,7 +17,7 @@ use anyhow::{Result, bail, ensure};
 use k8s_openapi::api::apps::v1::DaemonSet;
 
 use self::workloads::{Installation, Templates};
-use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, IPSEC, Name, OVS};
+use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, IPSEC, Name};
 use crate::cluster::{Cluster, Connection, NodeExt, Nodes};
 use crate::util::output::say;
 
