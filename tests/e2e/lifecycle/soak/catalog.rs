@@ -59,10 +59,13 @@ pub(super) enum Target {
 
 pub(super) fn read(plan: &Plan) -> Result<Vec<Feature>> {
     const FREE_HOST: u8 = 200;
+    const EGRESS_HOST: u8 = 230;
     let text = include_str!("features.yaml")
         .replace("@NODE_CIDRS@", &plan.prefixes(Net::Management, 0).join(","))
         .replace("@FREE_IPV4@", &plan.v4(Net::Management, FREE_HOST).to_string())
-        .replace("@FREE_IPV6@", &plan.v6(Net::Management, FREE_HOST).to_string());
+        .replace("@FREE_IPV6@", &plan.v6(Net::Management, FREE_HOST).to_string())
+        .replace("@EGRESS_IPV4@", &plan.v4(Net::Management, EGRESS_HOST).to_string())
+        .replace("@EGRESS_IPV6@", &plan.v6(Net::Management, EGRESS_HOST).to_string());
     let mut yaml: serde_yaml_ng::Value = serde_yaml_ng::from_str(&text)?;
     // One pass leaves the merge keys of the mappings that it merged.
     yaml.apply_merge()?;

@@ -367,7 +367,7 @@ features:
     spec: {template: {metadata: {annotations: {ovn.kubernetes.io/logical_switch: lan}}, spec: *pod}}
   paths: [{from: vlan100, to: {pod: physical}, answer: physical}]
 
-- name: a LoadBalancer Service
+- name: a LoadBalancer Service and an EgressIP
   objects:
   - kind: Subnet
     metadata: {name: nodes}
@@ -383,7 +383,18 @@ features:
       externalTrafficPolicy: {oneOf: [Cluster, Local]}
       selector: {app: three}
       ports: *ports
-  paths: [{from: out, to: {loadBalancer: open/three}, port: 80, answer: three}]
+  - {kind: IPPool, metadata: {name: egress}, spec: {subnet: nodes, ips: ["@EGRESS_IPV4@", "@EGRESS_IPV6@"]}}
+  - kind: EgressIP
+    metadata: {name: payer}
+    spec:
+      pool: egress
+      namespaceSelector: *open
+      podSelector: {matchLabels: {app: payer}}
+      nodeSelector: {oneOf: [null, {matchLabels: {kubernetes.io/hostname: n2}}]}
+  - {kind: Deployment, metadata: {name: payer, namespace: open}, spec: {template: {spec: *pod}}}
+  paths:
+  - {from: out, to: {loadBalancer: open/three}, port: 80, answer: three}
+  - {from: payer, to: out, answer: out}
 
 - name: peered VPCs
   objects:
