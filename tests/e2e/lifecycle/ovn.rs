@@ -35,12 +35,17 @@ fn versions(cluster: &Cluster) -> Result<([u32; 3], String)> {
 #[test]
 fn a_cluster_upgrades_with_every_address_intact() -> Result<()> {
     let setting = std::env::var("WEIR_NEXT_OVN").context("WEIR_NEXT_OVN is not set; run `make test-ovn`")?;
-    let (cache, next) = (Cache::open()?, Ovn::fetch(&setting)?);
+    upgrade_to(&Ovn::fetch(&setting)?, |cluster| install::install(&cluster.lab, &Options::default()))
+}
+
+/// Upgrades what `install_old` has installed, under load, to the present programs with a newer OVN.
+pub(crate) fn upgrade_to(next: &Ovn, install_old: impl FnOnce(&Cluster) -> Result<()>) -> Result<()> {
+    let cache = Cache::open()?;
     with_lab("ovn", bare_lab, |cluster| {
         let image = "docker.io/weir/weir:next";
-        import(cluster, &images::archive_with(&cache, &programs::ensure(&cache)?, Some(&next), image)?)?;
+        import(cluster, &images::archive_with(&cache, &programs::ensure(&cache)?, Some(next), image)?)?;
         cluster.kubectl(&["label", "node", "n2", "n3", EXTERNAL_GATEWAY])?;
-        install::install(&cluster.lab, &Options::default())?;
+        install_old(cluster)?;
         let kept = ManuallyDrop::new(Namespace::create(cluster, "kept")?);
         connect_vpc(cluster, &kept)?;
         start_workloads(&kept)?;

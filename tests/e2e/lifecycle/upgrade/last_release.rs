@@ -1,6 +1,7 @@
 //! From the charts of the last two releases to this one, by way of an upgrade that Helm gives up on.
 
 use e2e::databases::ko;
+use lab::ovn::Ovn;
 
 use super::*;
 
@@ -88,6 +89,13 @@ fn through_a_failed_upgrade_to_node_certificates() -> Result<()> {
 #[test]
 fn from_the_release_before() -> Result<()> {
     upgrade_from(BEFORE_LAST)
+}
+
+/// Weir and OVN change in one step, since that release has the OVN of Debian's stable suite.
+#[test]
+fn from_the_release_before_to_the_default_image() -> Result<()> {
+    let release = earlier::release(&Cache::open()?, BEFORE_LAST)?;
+    crate::ovn::upgrade_to(&Ovn::fetch("")?, |cluster| install_release(cluster, &release, BEFORE_LAST))
 }
 
 fn upgrade_from(commit: &str) -> Result<()> {
