@@ -87,7 +87,7 @@ pub fn prepare_bare(name: &str, nodes: u8, family: Family, binaries: Binaries) -
     boot(Datapath::default(), name, nodes, family, binaries, Mode::default())
 }
 
-fn boot(
+pub(crate) fn boot(
     datapath: Datapath,
     name: &str,
     nodes: u8,

@@ -7,9 +7,19 @@ use anyhow::{Context, Result};
 
 use crate::buildah::{BUILD_FLAGS, Buildah};
 use crate::cache::{Cache, remove};
+use crate::images::{self, Binaries};
+use crate::install::{self, Options, RELEASE};
+use crate::kernel::Datapath;
+use crate::ovn::Ovn;
+use crate::plan::Family;
 use crate::progress::step;
-use crate::run::{check, command};
-use crate::{debian, images, programs, workspace_folder};
+use crate::run::{capture, check, command};
+use crate::state::Lab;
+use crate::{demo, programs, workspace_folder};
+
+/// The crates with the image's programs. Earlier commits lack some of them.
+const CRATES: [&str; 9] =
+    ["controller", "daemon", "cli", "cni", "central", "monitor", "gateway", "speaker", "dns"];
 
 /// A debug build of a commit whose image is made from a folder of prebuilt programs.
 #[derive(Debug)]
@@ -29,41 +39,108 @@ impl Release {
     }
 }
 
-/// Builds a commit of this repository, unless it is cached.
+/// Builds a commit of this repository with the OVN of Debian's stable suite, unless it is cached.
 pub fn release(cache: &Cache, commit: &str) -> Result<Release> {
+    build(cache, commit, None)
+}
+
+/// Like [`demo::prepare`], but installs the chart and the image of an earlier commit, with the OVN that `WEIR_OVN` selects.
+/// The nodes have the present image too.
+pub fn prepare(commit: &str, name: &str, nodes: u8, family: Family, options: &Options) -> Result<Lab> {
+    let cache = Cache::open()?;
+    if options.has_speaker() {
+        programs::gobgp(&cache)?;
+    }
+    let release = build(&cache, commit, Ovn::selected()?.as_ref())?;
+
+    let lab = demo::boot(Datapath::default(), name, nodes, family, Binaries::Build, options.kube_proxy)?;
+    for node in lab.nodes()? {
+        images::import_into(&lab, &node, std::slice::from_ref(&release.archive))?;
+    }
+    install::label_members(&lab, options)?;
+
+    let mut helm = install::helm_command(&lab)?;
+    // Its schema may lack the lab's newer values.
+    helm.args(["install", RELEASE, "--skip-schema-validation", "--timeout=10m"]).arg(release.chart());
+    helm.arg("--values").arg(install::values_file(&lab, options)?);
+    helm.args(options.set.iter().map(|value| format!("--set={value}")));
+    capture(helm.arg(format!("--set-string=image.tag={commit}")))?;
+
+    install::apply_dns(&lab)?;
+    install::wait_ready(&lab)?;
+    Ok(lab)
+}
+
+fn build(cache: &Cache, commit: &str, ovn: Option<&Ovn>) -> Result<Release> {
     let image = format!("docker.io/weir/weir:{commit}");
-    let folder = cache.get("release", commit, |draft| {
+    let gobgp = programs::gobgp_if_used(cache)?;
+    let suffix = if gobgp.is_some() { "-gobgp" } else { "" };
+    let key = format!("{commit}-{}{suffix}", ovn.map_or("stable", Ovn::key));
+
+    let folder = cache.get("release", &key, |draft| {
+        let compiled = compiled(cache, commit)?;
+        let deploy = compiled.join("deploy");
+        let work = tempfile::tempdir()?;
+        check(command("cp", ["-r"]).arg(&deploy).arg(work.path()))?;
+
+        // The first release has no chart, and deploy/ as its build context.
+        let chart = deploy.join("chart");
+        let context = if chart.exists() { work.path().to_owned() } else { work.path().join("deploy") };
+        check(command("cp", ["-r"]).arg(compiled.join("bin")).arg(&context))?;
+
+        let plugins = programs::ensure(cache)?.cni;
+        let mut others = Vec::from(["portmap", "loopback", "macvlan"].map(|name| plugins.join(name)));
+        if let Some(folder) = &gobgp {
+            others.extend(["gobgp", "gobgpd"].map(|name| folder.join(name)));
+        }
+        check(command("cp", ["-L"]).args(others).arg(context.join("bin")))?;
+
+        fs::create_dir_all(draft)?;
+        fs::copy(compiled.join("bin/weir"), draft.join("weir"))?;
+        if chart.exists() {
+            check(command("cp", ["-r"]).arg(chart).arg(draft))?;
+        }
+
+        step(&format!("build the image of {commit}"), || {
+            let buildah = Buildah::with_debian(cache)?;
+            let mut bud =
+                buildah.command(["bud", "--layers", "--build-arg=PROGRAMS=prebuilt", "--tag", &image]);
+            check(bud.args(BUILD_FLAGS).arg("--file").arg(deploy.join("Dockerfile")).arg(&context))?;
+
+            if let Some(ovn) = ovn {
+                replace_ovn(&buildah, &image, &deploy, ovn)?;
+            }
+            buildah.save(&image, &draft.join("image.tar"))
+        })
+    })?;
+    Ok(Release { image, archive: folder.join("image.tar"), weir: folder.join("weir") })
+}
+
+/// The second step of `make image` in release 0.3, which applies that release's own corrections to OVN.
+fn replace_ovn(buildah: &Buildah, image: &str, deploy: &Path, ovn: &Ovn) -> Result<()> {
+    let mut bud = buildah.command(["bud", "--layers", "--tag", image]);
+    bud.args(BUILD_FLAGS).arg(format!("--build-arg=WEIR_IMAGE={image}"));
+    bud.arg(format!("--build-context=deploy={}", deploy.display()));
+    check(bud.arg("--file").arg(deploy.join("ovn.Dockerfile")).arg(ovn.folder()))
+}
+
+/// A cached folder with the commit's `deploy`, and its programs in `bin`.
+fn compiled(cache: &Cache, commit: &str) -> Result<PathBuf> {
+    cache.get("release-programs", commit, |draft| {
         // Kept after a failure, so that the next attempt reuses what was compiled.
         let work = workspace_folder().join("target/earlier");
         step(&format!("build the programs of {commit}"), || compile(commit, &work))?;
-        // The first release has no chart, fewer programs, and deploy/ as its build context.
-        let chart = work.join("src/deploy/chart");
-        let context = work.join(if chart.exists() { "context" } else { "src/deploy" });
-        fs::create_dir_all(context.join("bin"))?;
-        fs::create_dir_all(draft)?;
-        if chart.exists() {
-            check(command("cp", ["-r"]).arg(work.join("src/deploy")).arg(&context))?;
-            check(command("cp", ["-rL"]).arg(chart).arg(draft))?;
+
+        fs::create_dir_all(draft.join("bin"))?;
+        check(command("cp", ["-rL"]).arg(work.join("src/deploy")).arg(draft))?;
+        for name in images::BINARIES {
+            let program = work.join("target/debug").join(name);
+            if program.exists() {
+                fs::copy(program, draft.join("bin").join(name))?;
+            }
         }
-        let built = images::BINARIES.iter().map(|name| (work.join("target/debug"), *name));
-        let built = built.filter(|(folder, name)| folder.join(name).exists());
-        let plugins = programs::ensure(cache)?.cni;
-        for (folder, name) in built.chain(["portmap", "loopback"].map(|name| (plugins.clone(), name))) {
-            fs::copy(folder.join(name), context.join("bin").join(name))?;
-        }
-        fs::copy(context.join("bin/weir"), draft.join("weir"))?;
-        step(&format!("build the image of {commit}"), || {
-            let base = debian::base_tarball(cache)?;
-            let buildah = Buildah::open(cache, "buildah")?;
-            buildah.ensure_base(&base)?;
-            let mut bud =
-                buildah.command(["bud", "--layers", "--build-arg=PROGRAMS=prebuilt", "--tag", &image]);
-            check(bud.args(BUILD_FLAGS).arg("--file").arg(work.join("src/deploy/Dockerfile")).arg(&context))?;
-            buildah.save(&image, &draft.join("image.tar"))
-        })?;
         remove(&work)
-    })?;
-    Ok(Release { image, archive: folder.join("image.tar"), weir: folder.join("weir") })
+    })
 }
 
 fn compile(commit: &str, work: &Path) -> Result<()> {
@@ -75,8 +152,7 @@ fn compile(commit: &str, work: &Path) -> Result<()> {
         format!("failed to export commit {commit}; a shallow clone needs `git fetch --unshallow`")
     })?;
     check(command("tar", ["-xf"]).arg(&archive).current_dir(&source))?;
-    let crates =
-        ["controller", "daemon", "cli", "cni", "central"].into_iter().filter(|it| source.join(it).exists());
+    let crates = CRATES.into_iter().filter(|it| source.join(it).exists());
     let programs = ["build", "--quiet", "--locked", "--bins"]
         .into_iter()
         .chain(crates.flat_map(|it| ["-p", it]))

@@ -77,6 +77,10 @@ impl Ovn {
         Self::in_folder(Path::new(String::from_utf8(result.stdout)?.trim())).map(Some)
     }
 
+    pub(crate) fn folder(&self) -> &Path {
+        &self.folder
+    }
+
     /// Identifies its files in cache keys.
     pub(crate) fn key(&self) -> &str {
         &self.key
