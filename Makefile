@@ -44,7 +44,7 @@ BENCH_RESULTS := docs/reference/performance
 RIG = WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_LAB_PROGRAM=$(LAB)
 DISTRIBUTIONS := test-start test-kind test-k3s test-rke2
 LIFECYCLE := test-ha test-nodes test-overload test-upgrade test-migrate test-platforms test-versions test-package test-secondary test-kubevirt test-egress test-racks test-interconnection test-storage test-dpdk
-SOAKS := soak-faults soak-memory soak-planted
+SOAKS := soak-upgrade soak-faults soak-memory soak-planted
 # Scripts that are older than the check.
 BEFORE_SHELLCHECK := cli/tests/fake-kubectl.sh cni/build-arm64.sh deploy/scripts/bridges.sh deploy/scripts/flows.sh \
   deploy/scripts/start-ovn-central.sh deploy/scripts/start-ovs-ovn.sh scripts/bench-ovsdb.sh scripts/fuzz.sh tests/lab/guest-init.sh

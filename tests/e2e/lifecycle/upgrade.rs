@@ -33,6 +33,8 @@ use self::snapshot::{assert_kept, assert_restored, ovs_pods};
 
 /// The first release.
 const FIRST: &str = "381d3c4";
+/// The last release.
+pub(crate) const LAST: &str = "ea14a21f";
 pub(crate) const EXTERNAL_GATEWAY: &str = "ovn.kubernetes.io/external-gw=true";
 
 pub(crate) fn bare_lab(name: &str) -> Result<Lab> {

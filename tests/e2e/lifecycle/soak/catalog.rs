@@ -20,6 +20,9 @@ pub(super) struct Feature {
     /// Its objects are edited, but are deleted only when a seed ends.
     #[serde(default)]
     pub(super) permanent: bool,
+    /// The last release does not have it.
+    #[serde(default)]
+    unreleased: bool,
     pub(super) objects: Vec<Value>,
     #[serde(default)]
     pub(super) paths: Vec<Path>,
@@ -73,6 +76,18 @@ pub(super) fn read(plan: &Plan) -> Result<Vec<Feature>> {
     let mut features: Vec<Feature> = serde_json::from_value(serde_json::to_value(&yaml["features"])?)?;
     features.iter_mut().flat_map(|feature| &mut feature.objects).for_each(complete);
     ensure_every_kind(&features)?;
+    Ok(features)
+}
+
+/// The features and objects that the last release can serve.
+pub(super) fn read_released(plan: &Plan) -> Result<Vec<Feature>> {
+    const UNRELEASED_KINDS: [&str; 1] = ["EgressIP"];
+
+    let mut features = read(plan)?;
+    features.retain(|feature| !feature.unreleased);
+    for feature in &mut features {
+        feature.objects.retain(|object| UNRELEASED_KINDS.iter().all(|kind| object["kind"] != *kind));
+    }
     Ok(features)
 }
 

@@ -89,7 +89,8 @@ impl Fault {
     }
 }
 
-fn upgrade(cluster: &Cluster, during: impl FnOnce() -> Result<()>) -> Result<()> {
+/// Upgrades whichever release runs to the present chart and image.
+pub(super) fn upgrade(cluster: &Cluster, during: impl FnOnce() -> Result<()>) -> Result<()> {
     let running = || {
         let images = "--output=jsonpath={.items[*].spec.containers[*].image}";
         cluster.kubectl(&["-n", SYSTEM, "get", "pods", "--selector=app in (ovs,ovn-central)", images])

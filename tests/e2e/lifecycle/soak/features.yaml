@@ -213,6 +213,7 @@ features:
       loadBalancer: {modes: [router]}
 
 - name: a routed class
+  unreleased: true
   permanent: true
   objects:
   - {kind: Namespace, metadata: {name: east, labels: {<<: *restricted, tenant-class: routed}}}
@@ -261,6 +262,7 @@ features:
   never: [[one, newcomer], [newcomer, one]]
 
 - name: a routed tenant's application
+  unreleased: true
   objects:
   - kind: Deployment
     metadata: {name: west, namespace: west}

@@ -11,10 +11,11 @@ mod recovery;
 mod servers;
 
 use anyhow::{Context, Result, ensure};
-use e2e::cluster::Cluster;
+use e2e::cluster::{Cluster, SYSTEM};
 use e2e::crashes::Crashes;
 use e2e::lifecycle::with_lab;
 use e2e::open_connections::{Kind, Stage, with_stage};
+use e2e::servers::eventually;
 use e2e::sockets::Host;
 use lab::images::Binaries;
 use lab::install::{self, Options};
@@ -22,7 +23,7 @@ use lab::kube_proxy::Mode;
 use lab::plan::Family;
 use lab::progress::{quiet_step, say, step};
 use lab::state::Lab;
-use lab::{api, demo, policy_crds, secondary};
+use lab::{api, demo, earlier, policy_crds, secondary};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -32,6 +33,7 @@ use self::changes::Changes;
 use self::denied::Denied;
 use self::faults::Fault;
 use self::leaks::{Baseline, Usage};
+use crate::upgrade::LAST;
 
 /// How many changes are made just before a fault, and as many while it lasts.
 const CHANGES: usize = 6;
@@ -43,13 +45,33 @@ fn options() -> Options {
 }
 
 fn create_lab(name: &str) -> Result<Lab> {
-    let lab = demo::prepare(name, 3, Family::Dual, Binaries::Build, &options())?;
+    equip(demo::prepare(name, 3, Family::Dual, Binaries::Build, &options())?)
+}
+
+fn create_lab_of_last_release(name: &str) -> Result<Lab> {
+    equip(earlier::prepare(LAST, name, 3, Family::Dual, &options())?)
+}
+
+/// Adds what the features need beside Weir.
+fn equip(lab: Lab) -> Result<Lab> {
     policy_crds::install(&lab)?;
     secondary::turn_on(&lab)?;
     let labels = ["ovn.kubernetes.io/external-gw=true", "ovn.kubernetes.io/bgp=true"];
     api::kubectl(&lab, ["label", "nodes", "n1", "n2"].into_iter().chain(labels))?;
     install::wait_rollout(&lab, "daemonset", "kube-ovn-speaker")?;
     Ok(lab)
+}
+
+/// Like [`with_lab`], with a server on the outside host.
+fn with_soak_lab(
+    name: &str,
+    create: fn(&str) -> Result<Lab>,
+    test: impl FnOnce(&Cluster) -> Result<()>,
+) -> Result<()> {
+    with_lab(name, create, |cluster| {
+        Host::lab(cluster, "out")?.serving(&[servers::PORT])?;
+        test(cluster)
+    })
 }
 
 struct Soak<'a> {
@@ -60,7 +82,6 @@ struct Soak<'a> {
 
 impl<'a> Soak<'a> {
     fn new(cluster: &'a Cluster) -> Result<Self> {
-        Host::lab(cluster, "out")?.serving(&[servers::PORT])?;
         let features = catalog::read(&cluster.lab.plan)?;
         // A lab that KEEP=1 kept may have the objects of a failed run.
         Changes { cluster, features: &features, random: StdRng::seed_from_u64(0) }.delete_all()?;
@@ -164,6 +185,29 @@ fn link_node(cluster: &Cluster) -> Result<String> {
     Ok(node.context("the link has no node")?.to_owned())
 }
 
+/// Creates every feature of the last release, and upgrades during random changes while denied traffic is sent.
+fn upgrade_under_changes(cluster: &Cluster, seed: u64) -> Result<()> {
+    let features = catalog::read_released(&cluster.lab.plan)?;
+    let mut changes = Changes { cluster, features: &features, random: StdRng::seed_from_u64(seed) };
+    changes.create(true)?;
+    recovery::wait_working(cluster, &features)?;
+
+    Denied::during(&features, |_| {
+        changes.create(false)?;
+        recovery::wait_working(cluster, &features)?;
+
+        faults::upgrade(cluster, || changes.make(CHANGES))?;
+        recovery::wait(cluster, &features)
+    })?;
+
+    changes.delete_all()?;
+    eventually("the pods of the last release to be gone", || {
+        let images = cluster.kubectl(&["-n", SYSTEM, "get", "pods", "--output=jsonpath={..spec..image}"])?;
+        ensure!(!images.contains(LAST), "the last release still runs: {images}");
+        Ok(())
+    })
+}
+
 fn seeds() -> Result<Vec<u64>> {
     let seeds = std::env::var("WEIR_SOAK_SEEDS").unwrap_or_else(|_| "1 2 3 4 5".into());
     let seeds: Vec<u64> = seeds.split_whitespace().map(str::parse).collect::<Result<_, _>>()?;
@@ -174,7 +218,7 @@ fn seeds() -> Result<Vec<u64>> {
 #[test]
 fn faults_and_changes_break_nothing() -> Result<()> {
     let seeds = seeds()?;
-    with_lab("soak", create_lab, |cluster| {
+    with_soak_lab("soak", create_lab, |cluster| {
         let soak = Soak::new(cluster)?;
         for seed in seeds {
             step(&format!("seed {seed}"), || soak.with_faults(seed, &faults::ALL))?;
@@ -184,9 +228,20 @@ fn faults_and_changes_break_nothing() -> Result<()> {
 }
 
 #[test]
+fn upgrade_from_the_last_release_breaks_nothing() -> Result<()> {
+    let seed = seeds()?[0];
+    with_soak_lab("soak-last", create_lab_of_last_release, |cluster| {
+        step(&format!("upgrade from {LAST}"), || upgrade_under_changes(cluster, seed))?;
+
+        // The upgraded cluster must serve the new features too, and survive a reboot.
+        Soak::new(cluster)?.with_faults(seed, &[Fault::PowerLoss])
+    })
+}
+
+#[test]
 fn memory_does_not_grow() -> Result<()> {
     let seed = seeds()?[0];
-    with_lab("soak", create_lab, |cluster| Soak::new(cluster)?.without_faults(seed))
+    with_soak_lab("soak", create_lab, |cluster| Soak::new(cluster)?.without_faults(seed))
 }
 
 #[test]
@@ -202,7 +257,7 @@ fn planted_faults_fail_it() -> Result<()> {
         (Fault::OpenPolicies, "denied datagrams arrived"),
     ];
     let mut noticed = 0;
-    let outcome = with_lab("soak", create_lab, |cluster| {
+    let outcome = with_soak_lab("soak", create_lab, |cluster| {
         let soak = Soak::new(cluster)?;
         for (fault, words) in planted {
             let error = soak.with_faults(1, &[fault]).err().with_context(|| format!("{fault:?} passed"))?;

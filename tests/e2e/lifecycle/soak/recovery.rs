@@ -24,16 +24,22 @@ const LIMIT: Duration = Duration::from_secs(360);
 const PAUSE: Duration = Duration::from_secs(2);
 
 pub(super) fn wait(cluster: &Cluster, features: &[Feature]) -> Result<()> {
+    wait_working(cluster, features)?;
+
+    cluster.settle_flows()?;
+    ko(cluster, "verify")?;
+    ko(cluster, "verify --northd")?;
+    expect_unique_addresses(cluster)
+}
+
+/// Waits for the features' objects and paths. It runs no `weir` command, so it also suits an earlier release.
+pub(super) fn wait_working(cluster: &Cluster, features: &[Feature]) -> Result<()> {
     install::wait_ready(&cluster.lab)?;
     wait_for("every feature to work", LIMIT, || {
         std::thread::sleep(PAUSE);
         let problems = problems(cluster, features)?;
         Ok(if problems.is_empty() { Look::Ready(()) } else { Look::NotYet(problems.join("\n")) })
-    })?;
-    cluster.settle_flows()?;
-    ko(cluster, "verify")?;
-    ko(cluster, "verify --northd")?;
-    expect_unique_addresses(cluster)
+    })
 }
 
 /// Whether the objects of a feature exist. One that is being deleted may or may not have an effect.

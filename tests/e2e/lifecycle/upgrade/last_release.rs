@@ -5,7 +5,6 @@ use lab::ovn::Ovn;
 
 use super::*;
 
-const LAST: &str = "ea14a21f";
 const BEFORE_LAST: &str = "787f35fb";
 
 fn install_release(cluster: &Cluster, release: &Release, commit: &str) -> Result<()> {
