@@ -37,14 +37,8 @@ BUILD_IMAGE = BUILDAH_LAYERS=true DOCKER_BUILDKIT=1 $(CONTAINER_TOOL) build $(if
 HAS_DEBIAN_MIRROR = $(shell apt-get indextargets 'Origin: Debian' 'Label: Debian' 2>/dev/null | head -c 1)
 OVN_FILES = $(if $(or $(findstring /,$(OVN)),$(if $(PLATFORM),,$(HAS_DEBIAN_MIRROR))),scripts/ovn.sh '$(OVN)',true)
 build_args = $(foreach name,$(1),$(if $($(name)),--build-arg '$(name)=$($(name))'))
-# What `make bench-controller` measures; see docs/reference/performance.md.
-BENCH_NAME ?= Weir
-BENCH_COMMAND ?= target/release/kube-ovn-controller --enable-anp=true
-BENCH_RESULTS := docs/reference/performance
-RIG = WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_LAB_PROGRAM=$(LAB)
 DISTRIBUTIONS := test-start test-kind test-k3s test-rke2
 LIFECYCLE := test-ha test-nodes test-overload test-upgrade test-migrate test-platforms test-versions test-package test-secondary test-kubevirt test-egress test-racks test-interconnection test-storage test-dpdk
-SOAKS := soak-upgrade soak-faults soak-memory soak-planted
 # Scripts that are older than the check.
 BEFORE_SHELLCHECK := cli/tests/fake-kubectl.sh cni/build-arm64.sh deploy/scripts/bridges.sh deploy/scripts/flows.sh \
   deploy/scripts/start-ovn-central.sh deploy/scripts/start-ovs-ovn.sh scripts/bench-ovsdb.sh scripts/fuzz.sh tests/lab/guest-init.sh
@@ -52,8 +46,8 @@ export CARGO_TERM_COLOR ?= never
 # An error's context says where it arose; a backtrace would bury it.
 export RUST_LIB_BACKTRACE ?= 0
 
-.PHONY: $(DISTRIBUTIONS) $(LIFECYCLE) $(SOAKS) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-sriov bench-dpdk test-datapath test-traffic test-ipvs test-ipsec test-wireguard test-evpn test-kubeadm test-cilium build prepare basic-tools e2e-main ci lint-compiled lint-sources lint-tools check-unit doctests site list-parts qualify advisories
-.PHONY: bench-programs release image image-dpdk help kind kind-down lab lab-down check test lint unit e2e test-kernel conformance bench bench-controller bench-rows bench-northd bench-data-plane bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb soak soak-cluster soak-e2e soak-isolation soak-northd fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
+.PHONY: $(DISTRIBUTIONS) $(LIFECYCLE) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-sriov test-datapath test-traffic test-ipvs test-ipsec test-wireguard test-evpn test-kubeadm test-cilium build prepare basic-tools e2e-main ci lint-compiled lint-sources lint-tools check-unit doctests site list-parts qualify advisories
+.PHONY: release image image-dpdk help kind kind-down lab lab-down check test lint unit e2e test-kernel conformance fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 20
@@ -236,112 +230,7 @@ conformance: $(LAB) tools ## Outside suites (SUITE=network, netpol, services, af
 	@for suite in $(SUITE); do \
 	  echo "== end-to-end tests, $$suite"; scripts/e2e.sh $(LAB) $(E2E_LAB)-$$suite $$suite || exit 1; done
 
-bench: bench-controller bench-rows bench-northd bench-data-plane bench-dpdk bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb ## All benchmarks; rewrites the tables and plots of docs/reference/performance.md
-
-bench-programs: $(LAB) tools
-	@scripts/bootstrap.sh bench
-	@$(CARGO) build -q --release --workspace --bin kube-ovn-controller --bin controller-bench
-
-bench-controller: bench-programs ## A controller beside a null writer, on a real API server and OVN (BENCH_NAME, BENCH_COMMAND, BENCH_FLAGS)
-	@$(RIG) target/release/controller-bench run $(BENCH_FLAGS) \
-	  --name '$(BENCH_NAME)' --output '$(BENCH_RESULTS)/$(shell tr 'A-Z ' a-z- <<<'$(BENCH_NAME)').json' -- $(BENCH_COMMAND)
-	@scripts/figures.sh summary target/release/controller-bench summary $(BENCH_RESULTS)
-	@scripts/figures.sh controller target/release/controller-bench report $(BENCH_RESULTS)
-
-bench-rows: bench-programs ## What Weir's rows cost OVN in large clusters, beside those of the controller at the path BASELINE
-	@$(RIG) scripts/figures.sh rows target/release/controller-bench rows $(if $(BASELINE),--baseline=$(BASELINE)) -- $(BENCH_COMMAND)
-
-bench-northd: bench-programs ## ovn-northd's CPU time for one change, with and without its shortcuts
-	@$(RIG) scripts/figures.sh northd target/release/controller-bench rows --shapes=northd -- $(BENCH_COMMAND)
-
-bench-data-plane: export WEIR_LAB_PROFILE ?= release
-bench-data-plane: $(LAB) tools ## Throughput, requests and connections on kernel nodes, beside plain routing and plain OVS
-	@scripts/figures.sh data-plane $(NEXTEST) --profile lab --test lifecycle --no-capture kernel::data_plane::
-
-bench-dpdk: $(LAB) tools ## The packet rate of a vhost-user port beside that of a veth
-	@scripts/figures.sh dpdk $(NEXTEST) --profile lab --test lifecycle --no-capture --run-ignored only dpdk::
-
-bench-tenants: bench-programs ## Up to 1,000 tenants, and then one more, on a real API server and OVN
-	@$(RIG) scripts/figures.sh tenants target/release/controller-bench tenants -- $(BENCH_COMMAND)
-
-bench-last-hop: bench-programs ## From a new policy or endpoint to packets, at 10,000 pods and Services
-	@$(RIG) scripts/figures.sh last-hop target/release/controller-bench last-hop -- $(BENCH_COMMAND)
-
-bench-nodes: bench-programs ## 1,000 nodes, with and without southbound relays
-	@$(RIG) scripts/figures.sh nodes target/release/controller-bench nodes -- $(BENCH_COMMAND)
-
-bench-webhook: bench-programs ## Requests with and without the admission webhook, among 1,000 subnets
-	@$(RIG) scripts/figures.sh webhook target/release/controller-bench webhook -- $(BENCH_COMMAND)
-
-bench-density: export WEIR_LAB_PROFILE ?= release
-bench-density: $(LAB) tools ## Pod starts and new policies on a two-node lab, after kube-burner's workloads
-	@scripts/figures.sh density $(NEXTEST) --profile lab --test lifecycle --no-capture density::
-
-bench-flows: export WEIR_LAB_PROFILE ?= release
-bench-flows: $(LAB) tools ## What flow records and domain names in policies cost, on a two-node lab
-	@scripts/figures.sh flows $(NEXTEST) --profile lab --test lifecycle --no-capture flows::
-
-bench-neighbors: export WEIR_LAB_PROFILE ?= release
-bench-neighbors: $(LAB) tools ## What a tenant at its limits costs another, on a two-node lab
-	@scripts/figures.sh neighbors $(NEXTEST) --profile lab --test lifecycle --no-capture neighbors::
-
-bench-scale: bootstrap ## The controller's core in memory: 150,000 pods, 10,000 Services and policies; IPAM
-	@$(CARGO) bench -q --workspace --bench ipam
-	@scripts/figures.sh scale $(CARGO) bench -q --workspace --bench scale
-
-bench-growth: bootstrap ## The core's work for one change of each kind, among 500 and 5,000 objects
-	@WEIR_BENCH_ONLY=growth scripts/figures.sh growth $(CARGO) bench -q --workspace --bench scale
-
-bench-cni: $(LAB) tools shim ## Time CNI ADD and DEL against real OVS and OVN
-	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_BENCH_PLUGIN="$(CURDIR)/target/dist/kube-ovn" \
-	  scripts/figures.sh cni $(CARGO) bench -q --workspace --bench add
-
-bench-proxy: $(LAB) tools ## The kube-proxy replacement beside kube-proxy, at 1,000 and 10,000 Services
-	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_KUBE_PROXY="$$($(LAB) programs)/kube-proxy" \
-	  scripts/figures.sh proxy $(CARGO) bench -q --workspace --bench proxy
-
-bench-gateway: $(LAB) tools ## Time and memory of the gateway agent with 100 and 1,000 NAT rules
-	@scripts/figures.sh gateway $(CARGO) bench -q --workspace --bench apply
-
-bench-ovsdb: $(LAB) tools ## Compare the OVSDB client with ovn-nbctl and Python; see docs/design/ovsdb.md
-	@scripts/bench-ovsdb.sh
-
-soak: soak-cluster soak-ovsdb soak-cni soak-controller soak-isolation soak-northd soak-e2e shim-arm64 ## All long-running tests, and the arm64 build
-
-soak-cluster: $(SOAKS) ## Random changes and faults on three nodes with every feature on (WEIR_SOAK_SEEDS="1 2 3 4 5")
-
-$(SOAKS): soak-%: $(LAB) tools
-	@$(NEXTEST) --profile lab --test lifecycle --no-capture soak::$*
-
-soak-ovsdb: $(LAB) tools ## The OVSDB client on real clusters (WEIR_LEADER_CHANGES=200, WEIR_CUTS=40, ...)
-	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test -p ovsdb --test integration --no-fail-fast -- --ignored --nocapture --test-threads=1 soak_
-
-soak-cni: $(LAB) tools ## 1,000 ADD and DEL cycles, and bursts of up to 500 pods
-	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test -q -p daemon --test integration -- --ignored --nocapture --test-threads=1 soak_
-
-soak-e2e: export WEIR_LAB_PROFILE ?= release
-soak-e2e: export WEIR_OUTAGE_SECONDS ?= 600
-soak-e2e: export WEIR_RECREATIONS ?= 1000
-soak-e2e: export WEIR_BURST ?= 500
-soak-e2e: $(LAB) tools ## In a cluster: a ten-minute database outage, 1,000 recreated pods, a burst of 500
-	@scripts/e2e.sh $(LAB) $(E2E_LAB)-soak dual outage scale
-
-# A release build, since 1,000 seeds would otherwise take a day.
-soak-controller: export WEIR_SIM_SEEDS ?= 1000
-# New seeds on each run; WEIR_SIM_FIRST=N repeats a run.
-soak-controller: export WEIR_SIM_FIRST ?= $(shell date +%s)
-soak-controller: bootstrap ## The simulator with many seeds (WEIR_SIM_SEEDS=1000, from WEIR_SIM_FIRST)
-	@echo "== seeds $$WEIR_SIM_FIRST and the $$WEIR_SIM_SEEDS after it"
-	@$(CARGO) test --release -p controller-core --lib sim:: -- --skip real
-
-soak-isolation: export WEIR_ISOLATION_SEEDS ?= 300
-soak-isolation: export WEIR_ISOLATION_FIRST ?= $(shell date +%s)
-soak-isolation: $(LAB) tools ## Tenant isolation on random mixes of features (WEIR_ISOLATION_SEEDS=300, from WEIR_ISOLATION_FIRST)
-	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test --workspace --test integration -- isolation::a_restricted_tenant isolation::connections isolation::routed
-
-soak-northd: export WEIR_NORTHD_SEEDS ?= 200
-soak-northd: $(LAB) tools ## ovn-northd's incremental results against a recompute (WEIR_NORTHD_SEEDS=200, from WEIR_NORTHD_FIRST)
-	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test --workspace --test integration -- recompute::
+include tests/bench.mk tests/soak.mk
 
 # Needs a nightly toolchain and a C++ compiler.
 fuzz: export FUZZ_SECONDS ?= 3600
