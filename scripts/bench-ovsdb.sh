@@ -1,5 +1,5 @@
 #!/bin/bash
-# Compares the OVSDB client with ovn-nbctl and OVS's Python binding; see docs/design/ovsdb.md.
+# Compares the OVSDB client with ovn-nbctl and OVS's Python binding; see tests/bench/README.md.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 cache=${WEIR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/weir}

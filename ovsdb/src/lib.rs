@@ -27,7 +27,16 @@
 //! # Cost
 //!
 //! An OVN port takes about 1.1 KB (`examples/memory.rs`). Updating one row takes about 10 µs with 3,000 or
-//! 30,000 ports, however many snapshots are held (`examples/measure.rs`).
+//! 30,000 ports, however many snapshots are held (`examples/measure.rs`). The repository's
+//! `tests/bench/README.md` compares the crate with `ovn-nbctl` and OVS's Python binding.
+//!
+//! # Tests
+//!
+//! - Random transactions run on `ovsdb-server` and in memory, and the results and contents are compared.
+//!   What the client's validation refuses, the server must refuse too.
+//! - Each class of error is provoked on a real server, including a full disk.
+//! - Control sockets are tested on `ovsdb-server`, `ovn-northd`, `ovn-controller` and a Raft cluster.
+//! - `make fuzz` checks framing, value notation and updates against models. The tests replay its corpus.
 //!
 //! # Server behavior
 //!
