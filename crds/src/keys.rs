@@ -70,257 +70,320 @@ macro_rules! keys {
     };
 }
 
+// `make generate` turns these comments into the tables of docs/reference/annotations.md, so links are relative to that
+// page. A paragraph becomes a row if it starts with `Set on OBJECTS:` (by users), `Written on OBJECTS:` (by Weir) or
+// `Stands for a field of OBJECTS:`. Each key needs a row, and the name of a label ends in `_LABEL`.
 keys! {
-    /// Pod, node: `true` once address and port exist.
+    /// Written on Pod, Node: `true` once its address and port exist. CNI ADD waits for a pod's.
     ALLOCATED = "allocated";
-    /// Pod: `true` once groups and policies are in place; ADD waits for it.
+    /// Written on Pod: `true` once its routes and policies exist. CNI ADD waits for it.
     ROUTED = "routed";
-    /// Pod, node: `v4`, `v6` or `v4,v6`; preset on a pod is a static request.
+    /// Set on Pod, before it has its address: The [address to request](../tasks/addresses.md#requesting-an-address),
+    /// one for each family.
+    ///
+    /// Written on Pod, Node: Its addresses, as `v4`, `v6` or `v4,v6`.
     IP_ADDRESS = "ip_address";
-    /// Pod of a VM, per provider: which of several interfaces on one network has the provider without a suffix.
+    /// Written on Pod: Which of a VM's interfaces on one network has the provider without a suffix.
     INTERFACE = "interface";
-    /// Pod: asks for `ipv4` or `ipv6` only.
+    /// Set on Pod, before it has its address: `ipv4` or `ipv6` requests only that family.
     IP_FAMILY = "ip_family";
-    /// Namespace label: any value but `privileged` makes it restricted.
+    /// Set on Namespace: Any value but `privileged`, normally `restricted`, [limits what its users can ask
+    /// for](../tasks/tenants.md#restricted-namespaces).
     ISOLATION_LABEL = "isolation";
-    /// SecurityGroup, pool for LoadBalancer Services: the namespaces that may use it.
+    /// Stands for a field of Subnet, IPPool: `loadBalancer.namespaces`
+    ///
+    /// Stands for a field of SecurityGroup: `access.namespaces`
     GRANTED_NAMESPACES = "namespaces";
-    /// The default Vpc: `enforce` or `warn`, unless `--vpc-namespaces` is set.
+    /// Stands for a field of Vpc (the default one): `access.vpcNamespaces`. The controller copies the field to the
+    /// annotation, without an event.
+    ///
+    /// Written on Vpc (the default one): [`enforce` or `warn`](../tasks/tenants.md#the-namespaces-of-a-vpc), which you
+    /// may change. It applies unless `--vpc-namespaces` is set.
     VPC_NAMESPACES = "vpc_namespaces";
-    /// Pod, namespace: the most tracked connections of a port.
+    /// Set on Pod, Namespace: [The most tracked connections](../tasks/tenants.md#connections-per-pod) of each pod.
     CONNTRACK_LIMIT = "conntrack_limit";
-    /// Pod of a VpcDns: the Corefile line that limits it to its VPC's namespaces.
+    /// Written on Pod of a VpcDns: The content of
+    /// [`/etc/vpc-dns/namespaces`](../tasks/vpc-dns.md#keeping-tenants-apart), which limits it to its VPC's namespaces.
     DNS_NAMESPACES = "dns_namespaces";
-    /// DNS pod of a service link: its Corefile.
+    /// Written on Pod of a service link's DNS: Its Corefile.
     COREFILE = "corefile";
-    /// Subnet or IPPool: label, the routed class that it was generated for.
+    /// Written on Subnet, IPPool: The [routed class](../tasks/routed-tenants.md) that it was generated for.
     ROUTED_CLASS_LABEL = "routed-class";
-    /// That Subnet: a [`crate::routed::Record`] as JSON.
+    /// Written on Subnet: The last valid settings of its routed class.
+    ///
+    /// The value is a [`crate::routed::Record`] as JSON.
     ROUTED_SETTINGS = "routed_settings";
-    /// Vip: label, holds the addresses of a service link.
+    /// Written on Vip, Pod: It holds the addresses of a [service link](../tasks/service-links.md), or serves the link's
+    /// DNS.
     SERVICE_LINK_LABEL = "service-link";
-    /// That Vip: the node that carries the link.
+    /// Written on Vip of a service link: The node that carries the link.
     SERVICE_LINK_NODE = "service_link_node";
-    /// That Vip: a JSON list of [`crate::service_link::ExportedPort`].
+    /// Written on Vip of a service link: Where the link serves exported ClusterIPs.
+    ///
+    /// The value is a JSON list of [`crate::service_link::ExportedPort`].
     SERVICE_LINK_PORTS = "service_link_ports";
-    /// That Vip: a JSON list of pairs, each an address of the link's DNS and that of a pod which serves it.
+    /// Written on Vip of a service link: A JSON list of pairs, each an address of the link's DNS and that of a pod
+    /// which serves it.
     SERVICE_LINK_DNS = "service_link_dns";
-    /// That Vip: JSON with the link's last valid DNS addresses, and the present and former endpoints of its exports.
+    /// Written on Vip of a service link: JSON with the link's last valid DNS addresses, and the present and former
+    /// endpoints of its exports.
     SERVICE_LINK_HISTORY = "service_link_history";
-    /// Generated Vip: the EgressIP that it belongs to.
+    /// Written on Vip of an EgressIP: The name of the [EgressIP](../tasks/egress-ips.md).
     EGRESS_IP = "egress_ip";
-    /// The Vip of an EgressIP's address: the MAC of its next hop, once the address is in effect.
+    /// Written on Vip of an EgressIP: The MAC of the address's next hop, once the address is in effect.
     EGRESS_HOP = "egress_hop";
-    /// The Vip of that next hop: the node that has it.
+    /// Written on Vip of an EgressIP's next hop: The node that has the next hop.
     EGRESS_NODE = "egress_node";
-    /// Generated Service: label, the exported Service whose pods it lists.
+    /// Written on Service `NAME-exported`: The exported Service whose pods it lists.
     EXPORT_OF_LABEL = "export-of";
-    /// Pod, namespace: IPPool or list of addresses.
+    /// Set on Pod, before it has its address: An IPPool or a list of addresses to [allocate
+    /// from](../tasks/addresses.md#requesting-an-address).
+    ///
+    /// Written on Namespace: The pools bound to it.
     IP_POOL = "ip_pool";
-    /// Pod, node: MAC address; preset on a pod is a static request.
+    /// Set on Pod, before it has its address: The MAC address to request.
+    ///
+    /// Written on Pod, Node: Its MAC address.
     MAC_ADDRESS = "mac_address";
-    /// Pod, node, namespace: CIDR(s) of the subnet.
+    /// Written on Pod, Node, Namespace: The CIDRs of its subnets.
     CIDR = "cidr";
-    /// Pod, node: gateway(s) of the subnet.
+    /// Written on Pod, Node: The gateways of its subnet.
     GATEWAY = "gateway";
-    /// Namespace: excluded addresses of its subnets.
+    /// Written on Namespace: The excluded addresses of its subnets.
     EXCLUDE_IPS = "exclude_ips";
-    /// Pod, node, namespace: subnet(s).
+    /// Set on Pod, before it has its address: The subnet to [allocate
+    /// from](../tasks/addresses.md#requesting-an-address).
+    ///
+    /// Set on SwitchLBRule, RouterLBRule: A subnet, which selects [the rule's VPC](../tasks/load-balancer-rules.md).
+    ///
+    /// Written on Pod, Node, Namespace: Its subnet, or the subnets bound to the namespace.
     LOGICAL_SWITCH = "logical_switch";
-    /// Pod: VPC.
+    /// Set on Service: [The VPC that serves it](../tasks/services.md#which-vpc-serves-a-service).
+    ///
+    /// Set on SwitchLBRule, RouterLBRule: [The rule's VPC](../tasks/load-balancer-rules.md).
+    ///
+    /// Written on Pod: Its VPC.
     LOGICAL_ROUTER = "logical_router";
-    /// Pod: VLAN id, underlay only.
+    /// Written on Pod: The VLAN ID of its underlay subnet.
     VLAN_ID = "vlan_id";
-    /// Pod: provider network, underlay only.
+    /// Written on Pod: The provider network of its underlay subnet.
     PROVIDER_NETWORK = "provider_network";
-    /// Pod: `veth-pair`, `offload-port`, `dpdk-port`.
+    /// Written on Pod: `veth-pair`, `offload-port` or `dpdk-port`.
     POD_NIC_TYPE = "pod_nic_type";
-    /// Pod: `true` binds the port to its addresses.
+    /// Set on Pod: `true` [binds the port to its addresses](../tasks/addresses.md#port-security).
     PORT_SECURITY = "port_security";
-    /// Pod: more addresses allowed by port security.
+    /// Set on Pod: Further addresses that port security allows.
     PORT_VIPS = "port_vips";
-    /// Pod: SecurityGroups.
+    /// Set on Pod: The port's [security groups](../tasks/security-groups.md).
     SECURITY_GROUPS = "security_groups";
-    /// Pod: `true` forwards unknown MAC addresses.
+    /// Set on Pod: `true` delivers frames for unknown MAC addresses to the pod.
     LAYER2_FORWARD = "layer2_forward";
-    /// Pod: overrides the subnet's DHCP options.
+    /// Set on Pod: DHCP options for this port, as `name=value,…`, even if the subnet has no DHCP. Required options are
+    /// filled in.
     DHCP_V4_OPTIONS = "dhcp-v4-options";
-    /// Pod: overrides the subnet's DHCP options.
+    /// Set on Pod: Like `dhcp-v4-options`, for DHCPv6.
     DHCP_V6_OPTIONS = "dhcp-v6-options";
-    /// Pod: activation of a port on two chassis.
+    /// Set on Pod: Any value binds the port to the pod's node, with activation by RARP. Stock OVN activates it at once.
+    /// It stays set until the pod is gone.
     ACTIVATION_STRATEGY = "activation_strategy";
-    /// Pod: JSON list of routes.
+    /// Set on Pod, before it has its interface: Routes inside the pod, as JSON:
+    /// `[{"dst": "10.0.0.0/8", "gw": "10.16.0.1"}]`.
     ROUTES = "routes";
-    /// Pod: `true` puts the default route on this interface.
+    /// Set on Pod, before it has its interface: `true` puts the default route on this interface.
     DEFAULT_ROUTE = "default_route";
-    /// Pod, node: Mbit/s.
+    /// Set on Pod, Node: The [ingress limit](../tasks/qos.md#annotations) of the pod or of `ovn0`, in Mbit/s.
     INGRESS_RATE = "ingress_rate";
-    /// Pod, node: Mbit/s.
+    /// Set on Pod, Node: The [egress limit](../tasks/qos.md#annotations) of the pod or of `ovn0`, in Mbit/s.
     EGRESS_RATE = "egress_rate";
-    /// Pod, node: Mbit.
+    /// Set on Pod, Node: The burst of `ingress_rate`, in Mbit.
     INGRESS_BURST = "ingress_burst";
-    /// Pod, node: Mbit.
+    /// Set on Pod, Node: The burst of `egress_rate`, in Mbit.
     EGRESS_BURST = "egress_burst";
-    /// Pod: mirror its traffic.
+    /// Set on Pod: `true` [mirrors](../tasks/qos.md#mirroring) its traffic.
     MIRROR = "mirror";
-    /// Pod: virtual machine that owns the port.
+    /// Written on Pod: The KubeVirt VM that owns the port.
     VIRTUAL_MACHINE = "virtualmachine";
-    /// Pod, IP: `immutable` or `never` keeps the address after the pod.
+    /// Set on Pod: `immutable` or `never` [keeps the address](../tasks/addresses.md#retention) after the pod is gone.
+    ///
+    /// Written on IP: The retention policy.
     IP_RETAIN = "ip_retain";
-    /// IP: `<Kind>/<name>` of the workload that the address is kept for.
+    /// Written on IP: The workload that the address is kept for, as `KIND/NAME`.
     IP_RETAIN_FOR = "ip_retain_for";
-    /// Pod: Vip whose addresses it takes.
+    /// Set on Pod, before it has its address: The Vip whose addresses it takes.
     VIP = "vip";
-    /// Pod: Vips it may answer for.
+    /// Set on Pod: The [Vips](../tasks/addresses.md#vips) that it may answer for.
     AAPS = "aaps";
-    /// Pod: floating address.
+    /// Set on Pod: Its [floating address](../tasks/nat.md#pods-of-the-default-vpc) in the default VPC.
+    ///
+    /// Written on IP: The address that a `rerouted` pod's traffic gets.
     EIP = "eip";
-    /// Pod: source NAT address.
+    /// Set on Pod: Its [source NAT address](../tasks/nat.md#pods-of-the-default-vpc) in the default VPC.
     SNAT = "snat";
-    /// Pod: next hop of its own.
+    /// Set on Pod: Its own [next hop](../tasks/gateways.md#choosing-the-node) out of the default VPC.
     NORTH_GATEWAY = "north_gateway";
-    /// Pod, subnet, service: announced by the speaker.
+    /// Set on Subnet, Pod, Service, IptablesEIP, OvnEip: [Announces it by BGP](../tasks/bgp.md#what-is-announced).
     BGP = "bgp";
-    /// Node: name of its chassis, written by the daemon.
+    /// Written on Node: The name of its OVN chassis.
     CHASSIS = "chassis";
-    /// Node: its comma-separated tunnel addresses, written by the daemon.
+    /// Written on Node: The addresses at which its tunnels end, separated by commas.
     TUNNEL_IPS = "tunnel_ips";
-    /// Node: the MTU of its new pods in overlay subnets without an MTU of their own, written by the daemon.
+    /// Written on Node: The MTU of its new pods in overlay subnets without `mtu`.
     POD_MTU = "pod_mtu";
-    /// Node: the [addresses that no subnet may capture](crate::protected), written by the daemon.
+    /// Written on Node: Up to 64 [addresses that no subnet may contain](validation.md#addresses-that-nodes-need), each
+    /// as `ROLE=ADDRESS`.
+    ///
+    /// See [`crate::protected`].
     PROTECTED_IPS = "protected_ips";
-    /// Node: the state of its encrypted tunnels as JSON, written by the daemon.
+    /// Written on Node: The state of its [encrypted tunnels](../tasks/encryption.md), as JSON.
     IPSEC = "ipsec";
-    /// Secret `ovn-ipsec-ca`: asks for a new CA.
+    /// Set on Secret `ovn-ipsec-ca`: Asks for a new CA for [IPsec](../tasks/encryption.md).
     ROTATE = "rotate";
-    /// Node: port on the join switch.
+    /// Written on Node: Its port in the join subnet.
     PORT_NAME = "port_name";
-    /// Node: interface that carries tunnels.
+    /// Set on Node: The interface for [tunnels](../operations/nodes.md#tunnels).
     TUNNEL_INTERFACE = "tunnel_interface";
-    /// Node: JSON map of node networks to addresses.
+    /// Set on Node: A JSON map from node network names to this node's addresses, for a Subnet's `nodeNetwork`.
     NODE_NETWORKS = "node_networks";
-    /// Service, its Vip: its VPC. BgpConf, EvpnConf: the VPCs whose gateways may use it.
+    /// Stands for a field of BgpConf, EvpnConf: `access.vpcs`
+    ///
+    /// Written on Service, its Vip, SwitchLBRule: The VPC that serves it.
     VPC = "vpc";
-    /// IP, Vip: label, the subnet.
+    /// Written on IP, Vip, IptablesEIP, VpcNatGateway: Its subnet.
     SUBNET_LABEL = "subnet";
-    /// IP: label, the node.
+    /// Written on IP: Its node.
     NODE_NAME_LABEL = "node-name";
-    /// IP, Vip: label, kept without a user.
+    /// Written on IP, Vip: Whether it is kept without a user.
     IP_RESERVED_LABEL = "ip_reserved";
-    /// Vpc: label, mirrored from a router that Weir does not manage.
+    /// Written on Vpc: It represents a router that Weir does not manage.
     VPC_EXTERNAL_LABEL = "vpc_external";
-    /// Node: label, external gateway chassis.
+    /// Set on Node: Makes it a [gateway](../operations/nodes.md#gateway-labels) to external networks.
     EXTERNAL_GW_LABEL = "external-gw";
-    /// Node: label, interconnection gateway.
+    /// Set on Node: Makes it a [gateway](../operations/nodes.md#gateway-labels) to interconnected clusters.
     IC_GW_LABEL = "ic-gw";
-    /// Service: the Subnet that its load balancer addresses are from.
+    /// Set on Service: The Subnet of its [LoadBalancer address](../tasks/underlay.md#loadbalancer-addresses), if
+    /// several or none contain it.
     SERVICE_SUBNET = "service_external_ip_from_subnet";
-    /// Service: VIPs of the SwitchLBRule that owns it.
+    /// Written on Service: The VIPs of the SwitchLBRule that owns it.
     SWITCH_LB_VIP = "switch_lb_vip";
-    /// Service: VIPs of the RouterLBRule that owns it.
+    /// Written on Service: The VIPs of the RouterLBRule that owns it.
     ROUTER_LB_VIP = "router_lb_vip";
-    /// NetworkPolicy: `true` logs the packets that it drops.
+    /// Set on NetworkPolicy: `true` [logs](../tasks/network-policy.md#annotations) the packets that it drops.
     ENABLE_LOG = "enable_log";
-    /// NetworkPolicy: the verdicts to log, of `allow` and `drop`.
+    /// Set on NetworkPolicy, cluster-wide policy: The verdicts to log, such as `allow` and `drop`.
     LOG_ACL_ACTIONS = "log_acl_actions";
-    /// NetworkPolicy: log lines per second.
+    /// Set on NetworkPolicy, cluster-wide policy: The most packets to log per second.
     ACL_LOG_METER_RATE = "acl_log_meter_rate";
-    /// NetworkPolicy: `standard` or `lax`.
+    /// Set on NetworkPolicy: [`standard` or `lax`](../tasks/network-policy.md#annotations).
     POLICY_ENFORCEMENT = "network_policy_enforcement";
-    /// NetworkPolicy: the networks that it applies to, `ovn` or `<namespace>/<name>`.
+    /// Set on NetworkPolicy: The networks that it applies to, each as `ovn` or `NAMESPACE/NAME`.
     POLICY_FOR = "network_policy_for";
-    /// OvnEip: label, its type.
+    /// Written on OvnEip: Its type.
     OVN_EIP_TYPE_LABEL = "ovn_eip_type";
-    /// IP: label, `nat` or `gateway` if an annotation or a selector sends the pod's traffic past its node.
+    /// Written on IP: `nat` or `gateway`, if an annotation or an egress gateway's selector sends the pod's traffic past
+    /// its node.
     REROUTED_LABEL = "rerouted";
-    /// OvnEip: label, its IPv4 address.
+    /// Written on OvnEip, IptablesEIP, their NAT rules: The EIP's IPv4 address.
     EIP_V4_IP_LABEL = "eip_v4_ip";
-    /// OvnEip: label, its IPv6 address in the form of [`label_of_address`].
+    /// Written on OvnEip, its NAT rules: The EIP's IPv6 address, with `-` for `:`.
+    ///
+    /// See [`label_of_address`].
     EIP_V6_IP_LABEL = "eip_v6_ip";
-    /// SwitchLBRule, RouterLBRule: `false` turns health checks off.
+    /// Set on SwitchLBRule, RouterLBRule: `false` turns [health checks](../tasks/load-balancer-rules.md) off.
     SERVICE_HEALTH_CHECK = "service_health_check";
-    /// Generated object: the hash of what the controller applied.
+    /// Written on Generated objects: A hash of the content. The object is applied again if it differs.
     APPLIED_HASH = "applied-hash";
-    /// Generated pod: label, the UID of the object that it runs for.
+    /// Written on Generated pods: The UID of the object that they run for, such as a gateway or a VpcDns.
     OWNER_UID_LABEL = "owner-uid";
-    /// Gateway pod: the hash of its ConfigMap. A change makes the kubelet refresh the volume at once.
+    /// Written on Pod of a gateway: The hash of its ConfigMap. A change makes the kubelet refresh the volume at once.
     GATEWAY_CONFIG = "gateway-config";
-    /// Pod: the VpcNatGateway that it runs.
+    /// Written on Pod of a gateway: The VpcNatGateway that it runs.
     VPC_NAT_GW = "vpc_nat_gw";
-    /// Pod, workload: label, runs a VpcNatGateway.
+    /// Written on Pod of a gateway, its workload: It runs a VpcNatGateway.
     VPC_NAT_GW_LABEL = "vpc-nat-gw";
-    /// IptablesEIP: label, its VpcNatGateway.
+    /// Written on IptablesEIP, its NAT rules: The EIP's VpcNatGateway.
     VPC_NAT_GW_NAME_LABEL = "vpc-nat-gw-name";
-    /// Pod, workload: label, the VpcEgressGateway that it runs.
+    /// Written on Pod of a gateway, its workload: The VpcEgressGateway that it runs.
     VPC_EGRESS_GATEWAY_LABEL = "vpc-egress-gateway";
-    /// Workload, SwitchLBRule: label, belongs to a VpcDns.
+    /// Written on Deployment, SwitchLBRule: It belongs to a VpcDns.
     VPC_DNS_LABEL = "vpc-dns";
-    /// Vpc, node: `true` while the ConfigMap `ovn-external-gw-config` sets its `enableExternal` or gateway label.
+    /// Written on Node, the default Vpc: `true` while the ConfigMap
+    /// [`ovn-external-gw-config`](../tasks/nat.md#pods-of-the-default-vpc) sets its label `external-gw` or its
+    /// `enableExternal`.
     EXTERNAL_GW_CONFIG = "external-gw-config";
-    /// Node: label, has an external gateway of its own.
+    /// Written on Node: Its [external port](../tasks/external.md#ecmp-with-bfd) is ready.
     NODE_EXT_GW_LABEL = "node-ext-gw";
-    /// Node: label, `kernel` or `userspace`.
+    /// Set on Node: Its datapath, `kernel` or `userspace`. With `dpdk.enabled`, a `userspace` node runs
+    /// [DPDK](../tasks/dpdk.md).
     OVS_DP_TYPE_LABEL = "ovs_dp_type";
-    /// Subnet, IPPool: `true` stops new allocations.
+    /// Stands for a field of Subnet, IPPool: `allocation.closed`
     CLOSED = "closed";
-    /// Subnet, IPPool: a label selector for the nodes that may use or announce its addresses. BgpConf: for those
-    /// whose speakers use it.
+    /// Stands for a field of Subnet, IPPool: `allocation.nodeSelector`
+    ///
+    /// Stands for a field of BgpConf: `access.nodeSelector`
     NODE_SELECTOR = "node_selector";
-    /// Subnet, IPPool: makes it a pool for LoadBalancer Services, served by `layer2`, `bgp` or `router`.
+    /// Stands for a field of Subnet, IPPool: `loadBalancer.modes`
     LOAD_BALANCER = "load_balancer";
-    /// Such a pool: `false` keeps it for the Services that ask for it or for Weir's class.
+    /// Stands for a field of Subnet, IPPool: `loadBalancer.autoAssign`
     LOAD_BALANCER_AUTO = "load_balancer_auto";
-    /// Such a pool: the interface that answers ARP, on nodes without an address in the subnet.
+    /// Stands for a field of Subnet, IPPool: `loadBalancer.interface`
     LOAD_BALANCER_INTERFACE = "load_balancer_interface";
-    /// Service: the IPPool or Subnet to allocate from.
+    /// Set on Service: The IPPool or Subnet of its [LoadBalancer
+    /// address](../tasks/load-balancers.md#which-address-a-service-gets).
     LOAD_BALANCER_POOL = "load_balancer_pool";
-    /// Service: the addresses that it asks for, one per family.
+    /// Set on Service: The LoadBalancer addresses that it asks for, one for each family.
     LOAD_BALANCER_IPS = "load_balancer_ips";
-    /// Service: Services with the same value may share an address.
+    /// Set on Service: Services with the same value may share an address.
     LOAD_BALANCER_SHARING_KEY = "load_balancer_sharing_key";
-    /// Service: the Vip that holds its addresses, written by the controller.
+    /// Written on Service: The Vip that holds its LoadBalancer addresses.
     LOAD_BALANCER_VIP = "load_balancer_vip";
-    /// Service: the provider whose Subnets give it an address, with `--enable-lb-svc`.
+    /// Set on Service: The provider whose Subnets give it an address, with `--enable-lb-svc`.
     ATTACHMENT_PROVIDER = "attachmentprovider";
-    /// Vip: label, holds the addresses of a Service.
+    /// Written on Vip of a Service: It holds LoadBalancer addresses.
     LOAD_BALANCER_LABEL = "load-balancer";
-    /// Such a Vip: the nodes that may answer ARP for it, in order of preference.
+    /// Written on Vip of a Service: The nodes that may answer ARP for it, in order of preference.
     LAYER2_NODES = "layer2_nodes";
-    /// Such a Vip: the nodes whose speakers announce it.
+    /// Written on Vip of a Service: The nodes whose speakers announce it.
     BGP_NODES = "bgp_nodes";
-    /// Node: the subnets in which it can answer ARP for Services, and with `!` those in which it cannot.
+    /// Written on Node: The subnets in which it can answer ARP for Services, and with `!` those in which it cannot.
     LOAD_BALANCER_SUBNETS = "load_balancer_subnets";
-    /// A Service's Vip: the nodes that check whether another host has its addresses, until the Service has them.
+    /// Written on Vip of a Service: The nodes that check whether another host has its addresses, until the Service has
+    /// them.
     LAYER2_PROBERS = "layer2_probers";
-    /// Node: the results of those checks, as `ADDRESS` if it is free and `ADDRESS=MAC` if a host has it.
+    /// Written on Node: The LoadBalancer addresses that it has probed, as `ADDRESS` if it is free and `ADDRESS=MAC` if
+    /// a host has it.
     LOAD_BALANCER_PROBES = "load_balancer_probes";
-    /// Node: the nodes in whose place it answers ARP for Services.
+    /// Written on Node: The nodes in whose place it answers ARP for Services, until the controller has listed it first.
     LOAD_BALANCER_REPLACES = "load_balancer_replaces";
-    /// Generated cluster-scoped object: `KIND/NAMESPACE/NAME/UID` of its namespaced owner.
+    /// Written on Generated objects: The Service or TenantNetwork with which a cluster-scoped object is deleted, as
+    /// `KIND/NAMESPACE/NAME/UID`.
     GENERATED_FOR = "generated-for";
-    /// Policy, or a Namespace for its NetworkPolicies: `true` reports what it would deny, and denies nothing.
+    /// Set on Namespace, NetworkPolicy, cluster-wide policy: `true` [reports what would be
+    /// denied](../tasks/flows.md#audit-mode), and denies nothing. On a namespace, it applies to its NetworkPolicies.
     AUDIT = "audit";
-    /// IP: label, a policy with domain names selects the pod.
+    /// Written on IP: A policy with [domain names](../tasks/domain-names.md) selects the pod.
     DOMAIN_NAMES_LABEL = "domain-names";
-    /// IP: those policies, as `KIND/NAME,…`. DNSNameResolver: the one that it belongs to.
+    /// Written on IP: The policies with domain names that select the pod, as `KIND/NAME,…`.
+    ///
+    /// Written on DNSNameResolver: The policy that it belongs to.
     DOMAIN_POLICIES = "domain_policies";
-    /// DNSNameResolver: the source MAC address in the flows that show which of its addresses a node has.
+    /// Written on DNSNameResolver: The source MAC address in the flows that show which of its addresses a node has.
     FLOW_MARKER = "flow_marker";
-    /// BgpConf, VpcNatGateway: the CIDRs within which routes are learned.
+    /// Stands for a field of BgpConf, VpcNatGateway: `routeFilters.import`
     BGP_IMPORT = "bgp_import";
-    /// BgpConf, VpcNatGateway: the CIDRs within which routes are announced.
+    /// Stands for a field of BgpConf, VpcNatGateway: `routeFilters.export`
     BGP_EXPORT = "bgp_export";
-    /// Gateway pod: the name of its gateway, if that uses BFD.
+    /// Written on Pod of a gateway: The name of its gateway, if that uses BFD.
     BFD_GATEWAY = "bfd_gateway";
-    /// Gateway pod: the UID of its gateway, if that speaks BGP.
+    /// Written on Pod of a gateway: The UID of its gateway, if that speaks BGP.
     BGP_GATEWAY = "bgp_gateway";
-    /// Node: the sessions of its speaker and its gateway pods as JSON, written by the daemon.
+    /// Written on Node: The BGP sessions of its speaker and its gateway pods, as JSON.
     BGP_SESSIONS = "bgp_sessions";
-    /// Node: `true` while the ConfigMap `ovn-ic-config` sets its gateway label.
+    /// Written on Node: `true` while the ConfigMap [`ovn-ic-config`](../tasks/interconnection.md) sets its label
+    /// `ic-gw`.
     IC_CONFIG = "ic-config";
-    /// ConfigMap `ovn-ic-config`: the state of the interconnection as JSON, written by `ovn-central`.
+    /// Written on ConfigMap `ovn-ic-config`: The other zones and the problems of the interconnection, as JSON.
     IC_STATE = "ic-state";
-    /// ConfigMap `ovn-databases`: the internal version of ovn-northd.
+    /// Written on ConfigMap `ovn-databases`: The internal version of ovn-northd.
     NORTHD_VERSION = "northd-version";
 }
 
