@@ -17,10 +17,10 @@ const BFD_INTERVALS: RangeInclusive<i64> = 1..=u32::MAX as i64 / 1000;
 #[derive(Parser)]
 #[command(name = "kube-ovn-speaker", version, args_override_self = true)]
 pub(crate) struct Flags {
-    /// The cluster's AS number
+    /// The cluster's AS number. Required with neighbors
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     pub(crate) cluster_as: Option<u32>,
-    /// The neighbors' AS number
+    /// The neighbors' AS number. Required with neighbors
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     pub(crate) neighbor_as: Option<u32>,
     /// IPv4 neighbors, separated by commas
@@ -29,28 +29,30 @@ pub(crate) struct Flags {
     /// IPv6 neighbors, separated by commas
     #[arg(long, value_delimiter = ',', requires_all = ["cluster_as", "neighbor_as"])]
     neighbor_ipv6_address: Vec<Ipv6Addr>,
-    /// This node's name
+    /// This node's name. The chart sets it
     #[arg(long, env = "NODE_NAME")]
     pub(crate) node_name: String,
-    /// This node's addresses, separated by commas
+    /// This node's addresses, separated by commas. The chart sets them
     #[arg(long, env = "POD_IPS", value_delimiter = ',')]
     pub(crate) node_ips: Vec<IpAddr>,
     /// The router ID. Defaults to the node's IPv4 address, or else a hash of its name
     #[arg(long)]
     pub(crate) router_id: Option<Ipv4Addr>,
-    /// The addresses that IPv4 sessions may come from, separated by commas
+    /// The addresses that IPv4 sessions may come from, separated by commas. The speaker takes the kernel's choice if it
+    /// is listed, or else the first that the node has. It exits if the node has none of them
     #[arg(long, value_delimiter = ',')]
     pub(crate) allowed_source_addresses: Vec<Ipv4Addr>,
-    /// The addresses that IPv6 sessions may come from, separated by commas
+    /// Like --allowed-source-addresses, for IPv6 sessions
     #[arg(long, value_delimiter = ',')]
     pub(crate) allowed_source_ipv6_addresses: Vec<Ipv6Addr>,
-    /// The TCP MD5 password of all sessions
+    /// The TCP MD5 password of all sessions, of up to 80 bytes. Prefer the chart value speaker.passwordSecret, and
+    /// restart the speakers after changing it
     #[arg(long, env = "BGP_AUTH_PASSWORD", hide_env_values = true, default_value = "")]
     pub(crate) auth_password: String,
     /// The folder in which the Secrets of BgpConfs are mounted, each under its name
     #[arg(long, default_value = "/etc/bgp-secrets")]
     pub(crate) secrets_dir: PathBuf,
-    /// The hold time
+    /// The hold time, from 3s to 65535s
     #[arg(long, default_value = "90s", value_parser = |text: &str| seconds(text, 3..=65_535))]
     pub(crate) holdtime: i64,
     /// The TTL of eBGP packets
@@ -59,19 +61,22 @@ pub(crate) struct Flags {
     /// Listen on port 179 instead of connecting
     #[arg(long)]
     pub(crate) passivemode: bool,
-    /// Announce both families on every session
+    /// Announce both families on every session, instead of only the session's own. With an IPv4 neighbor, the next hop
+    /// of IPv6 routes is the node's IPv6 address
     #[arg(long)]
     pub(crate) extended_nexthop: bool,
-    /// Ask neighbors to keep the routes while the speaker restarts
+    /// Ask neighbors to keep the routes while the speaker restarts. They also keep those of a failed node
     #[arg(long)]
     pub(crate) graceful_restart: bool,
-    /// How long they keep them
+    /// How long neighbors keep the routes, with --graceful-restart
     #[arg(long, default_value = "90s", value_parser = |text: &str| seconds(text, 1..=4095))]
     pub(crate) graceful_restart_time: i64,
-    /// How long a starting speaker waits for all its neighbors before it announces routes to the others
+    /// With --graceful-restart, how long a starting speaker waits for a neighbor that is down before it announces that
+    /// neighbor's families to the others. A neighbor that connects later drops the routes it kept, and learns them
+    /// again. Kube-OVN's default is 360s
     #[arg(long, default_value = "30s", value_parser = |text: &str| seconds(text, 1..=64_800))]
     pub(crate) graceful_restart_deferral_time: i64,
-    /// Detect failed sessions with BFD
+    /// End a session when BFD fails. The neighbor must run BFD too, on UDP port 3784, or 4784 with --ebgp-multihop
     #[arg(long)]
     pub(crate) enable_bfd: bool,
     /// The shortest interval between sent BFD packets, in milliseconds
@@ -92,7 +97,7 @@ pub(crate) struct Flags {
     /// Serve /metrics
     #[arg(long, default_value = "true")]
     pub(crate) enable_metrics: bool,
-    /// The port of /metrics and /readyz
+    /// The port of /metrics and /readyz, on the node's first address. The chart expects the default port
     #[arg(long, default_value_t = 10667)]
     pub(crate) pprof_port: u16,
     /// Kubeconfig file. Defaults to the pod's service account

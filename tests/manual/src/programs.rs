@@ -7,13 +7,14 @@ use anyhow::Result;
 use crate::help::{Entry, Help};
 use crate::{code, escape, table};
 
-/// The flags of the controller and the daemon.
+/// The flags of the controller, the daemon and the BGP speaker.
 pub(crate) fn flags(built: &Path) -> Result<String> {
     let mut page = String::from(
-        "Both programs accept all flags of their Kube-OVN counterparts. Setting a flag that has no effect in Weir logs a warning.\n\
-         Pass flags in the chart values `controller.extraArgs` and `agent.extraArgs`; see [installing](../start/install.md).\n",
+        "These programs accept all flags of their Kube-OVN counterparts, except the speaker's `--nat-gw-mode`.\n\
+         Setting a flag that has no effect in Weir logs a warning.\n\
+         Pass flags in the chart values `controller.extraArgs`, `agent.extraArgs` and `speaker.args`; see [installing](../start/install.md).\n",
     );
-    for program in ["kube-ovn-controller", "kube-ovn-daemon"] {
+    for program in ["kube-ovn-controller", "kube-ovn-daemon", "kube-ovn-speaker"] {
         let help = Help::of(&built.join(program), &["--help"])?;
         page += &format!("\n## {program}\n");
         for (heading, entries) in &help.sections {
