@@ -35,6 +35,29 @@ fn every_event_reason_of_the_controller_is_listed() {
     assert!(missing.is_empty(), "{missing:?}");
 }
 
+#[test]
+fn every_metric_of_weirs_own_is_listed() {
+    let mut files = vec!["daemon/src/records/server.rs".to_owned(), "secure/src/expiry.rs".to_owned()];
+    for folder in ["controller/src/telemetry/metrics", "daemon/src/telemetry/metrics"] {
+        let entries = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(folder).read_dir().unwrap();
+        files.extend(
+            entries.map(|entry| format!("{folder}/{}", entry.unwrap().file_name().to_string_lossy())),
+        );
+    }
+
+    let source: String = files.iter().map(|file| read(file)).collect();
+    let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    let mut names: Vec<&str> =
+        source.split('"').filter(|text| text.starts_with("weir_") && text.chars().all(is_word)).collect();
+    assert!(names.contains(&"weir_ready"), "{names:?}");
+
+    // The encoder appends `_total` to counters.
+    let page = read("docs/reference/metrics.md");
+    let listed: BTreeSet<&str> = page.split(|c: char| !is_word(c)).collect();
+    names.retain(|name| !listed.contains(name) && !listed.contains(format!("{name}_total").as_str()));
+    assert!(names.is_empty(), "docs/reference/metrics.md lacks {names:?}");
+}
+
 /// The numbers in the first column of the table of ports, with those within `A to B`.
 fn documented_ports() -> Vec<u64> {
     let page = read("docs/start/requirements.md");
