@@ -10,7 +10,7 @@ RIG = WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_LAB_PROGRAM=$(LAB)
 .PHONY: bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy
 .PHONY: bench-gateway bench-ovsdb
 
-bench: bench-controller bench-rows bench-northd bench-data-plane bench-dpdk bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb ## All benchmarks; rewrites the tables and plots of docs/reference/performance.md
+bench: bench-controller bench-rows bench-northd bench-data-plane bench-dpdk bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb ## All benchmarks; rewrites the tables and plots of docs/reference/performance.md and tests/bench/README.md
 
 bench-programs: $(LAB) tools
 	@scripts/bootstrap.sh bench
@@ -77,5 +77,5 @@ bench-proxy: $(LAB) tools ## The kube-proxy replacement beside kube-proxy, at 1,
 bench-gateway: $(LAB) tools ## Time and memory of the gateway agent with 100 and 1,000 NAT rules
 	@scripts/figures.sh gateway $(CARGO) bench -q --workspace --bench apply
 
-bench-ovsdb: $(LAB) tools ## Compare the OVSDB client with ovn-nbctl and Python; see docs/design/ovsdb.md
+bench-ovsdb: $(LAB) tools ## Compare the OVSDB client with ovn-nbctl and Python; see tests/bench/README.md
 	@scripts/bench-ovsdb.sh

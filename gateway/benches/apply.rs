@@ -1,4 +1,4 @@
-//! Prints the time to apply NAT rules and the agent's memory. See `docs/reference/performance.md`.
+//! Prints the time to apply NAT rules and the agent's memory. See `tests/bench/README.md`.
 #![allow(clippy::unwrap_used)]
 
 #[path = "../tests/common/mod.rs"]
