@@ -21,6 +21,20 @@
 //! Nothing polls for the controller's annotations, `ovn-installed` or links: all waits are on watch channels.
 //! Desired state is computed by pure functions and applied in small idempotent steps, so any step can be
 //! repeated after a crash. CNI commands start no subprocess.
+//!
+//! # Differences from Kube-OVN
+//!
+//! These add to `docs/reference/compatibility.md`.
+//!
+//! - Masquerading always uses `--random-fully`.
+//! - A NIC's addresses and routes are maintained on the provider bridge, not moved just once.
+//! - `CHECK`, `STATUS` and `GC` do real work. `STATUS` fails with code 51 if `ovn-controller` or `ovs-vswitchd` is
+//!   dead or has hung for 20 s, but not for a full subnet or an unreachable southbound database. `GC` without a list
+//!   of attachments does nothing.
+//! - `ADD` is idempotent and takes at most 100 s. It fails at once for a deleted pod.
+//! - Gratuitous ARP and neighbor advertisements follow up to 3 s after `ADD`.
+//! - The result also lists the host's end of the veth pair, after the pod's interface. As an IPAM plugin, Weir
+//!   returns no `interfaces`.
 
 pub mod base;
 

@@ -1,4 +1,17 @@
 //! `kube-ovn-speaker`: announces annotated subnets, pods, Services and EIPs through GoBGP. See `docs/tasks/bgp.md`.
+//!
+//! For an EIP's next hop, a NAT gateway's pod is the one whose IP object has the gateway's `lanIp` in its `subnet`;
+//! labels and annotations do not count.
+//!
+//! Details of the flags:
+//!
+//! - `--holdtime` is from `3s` to `65535s`.
+//! - With `--extended-nexthop` and an IPv4 neighbor, the next hop of IPv6 routes is the node's IPv6 address.
+//! - A neighbor that connects after `--graceful-restart-deferral-time` drops the routes it kept, and learns them again.
+//! - Of `--allowed-source-addresses`, a session uses the kernel's choice if it is listed, or else the first that the
+//!   node has. With none, the speaker exits.
+//! - The chart expects the default `--pprof-port`.
+//! - Kube-OVN's `--grpc-host`, `--grpc-port` and logging flags only cause a warning.
 
 mod conf;
 mod config;

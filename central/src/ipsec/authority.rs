@@ -2,6 +2,8 @@
 //!
 //! A rotation has three steps, so that any two nodes always trust each other: all trust the next CA, all get a
 //! certificate from it, and the old one goes. The Secret's keys show which step is under way.
+//!
+//! After a rotation, a tunnel keeps its old keys until it has new ones, or for 20 s.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};

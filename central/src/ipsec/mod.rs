@@ -1,6 +1,17 @@
 //! Turns the encryption of tunnels on and off, and signs the nodes' certificates; see `docs/tasks/encryption.md`.
 //!
 //! Every member does this. Each write names the version that it is based on, so only the first one counts.
+//!
+//! The pods that take part:
+//!
+//! - `ovn-central`: Sets `NB_Global.ipsec`, and publishes the trusted CAs in the ConfigMap `ovn-ipsec`
+//! - `ovn-ipsec`: Runs strongSwan, and OVS's `ovs-monitor-ipsec`, which configures it for OVN's tunnels. `ipsec status`
+//!   there lists the associations.
+//! - `kube-ovn-cni`: Obtains the certificate, keeps the nftables table `inet weir-ipsec`, and starts idle tunnels
+//!
+//! Tunnels use IKEv2 and ESP in transport mode, with AES-256-GCM, between the nodes' tunnel addresses, whichever source
+//! their routes prefer. The image keeps strongSwan's programs in `/usr/libexec/weir`, so the AppArmor profiles of a
+//! host's own strongSwan do not apply to them.
 
 mod authority;
 

@@ -1,6 +1,18 @@
 //! The aggregated API `flows.kubeovn.io`: asks the daemons for their records, and names what is in them.
 //!
 //! Only the API server can connect. It has checked by then that the user may list flows in the namespace of the path.
+//!
+//! Limits:
+//!
+//! - A controller remembers 16 MiB of the pods that have ended since it started; the largest namespace loses its oldest
+//!   first. Any other such pod appears as `forgotten: true`, and `suggest` warns about it. It also remembers 5,000
+//!   expired addresses of each domain name.
+//! - One answer has at most 20,000 records and 16 MiB, or 4 MiB for a restricted namespace. The largest namespace's
+//!   oldest records are left out, with a warning.
+//! - A record omits a pod's labels if they exceed 2 KiB, and names at most 16 Services. It then has `truncated: true`.
+//! - A namespace runs one query at a time, and gets status 429 beyond 16 open ones. A controller runs two queries of
+//!   restricted namespaces at a time, and two others. After each answer, a restricted namespace waits 0.25 s plus 1 s
+//!   per MB.
 
 mod answer;
 mod format;

@@ -2,6 +2,10 @@
 //!
 //! Each controller listens with a certificate and a secret path of its own, and the leader registers itself. So the
 //! webhook needs no Secret, and by default no Service. Whatever goes wrong, a request is allowed.
+//!
+//! It reviews eight requests per namespace at a time, and one of over 64 KiB in all. Before it objects, it waits up to
+//! half a second for objects that were just created. The leader writes the two configurations named `weir-webhook`,
+//! which Kubernetes deletes when `webhook.enabled` is turned off.
 
 mod admit;
 mod affinity;

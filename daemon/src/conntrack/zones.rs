@@ -1,5 +1,10 @@
 //! The VPC of each of OVN's conntrack zones. VPCs may use the same addresses, so a flow's addresses alone do not say
 //! whose it is.
+//!
+//! VPCs may use the same addresses, and a namespace user chooses a Service's ClusterIP. For example, a SwitchLBRule in
+//! the VPC `red` and a Service in another VPC may both have `10.96.0.53`. A change to the rule moves only the flows of
+//! `red`'s pods, and a change to the Service leaves those flows alone. A Service also spares a custom VPC's flows to an
+//! address in a custom VPC's subnet.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,6 +2,10 @@
 //!
 //! Callers compare it as a whole to detect changes. Unparsable values are skipped; the controller reports them on
 //! their objects.
+//!
+//! Addresses are parsed before they reach iptables or ipset. An entry of `status.natOutgoingPolicyRules` is left out
+//! whole, with event `HostNetworkProblem` on the node, if its `ruleID` is not 1 to 12 hex digits or its action or an
+//! address cannot be read.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

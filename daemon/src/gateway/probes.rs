@@ -2,6 +2,16 @@
 //!
 //! The rules depend on subnets only. They queue the SYN, and the proxy marks it after looking at the node's pods, so a
 //! hook that runs as its container starts never waits for a rule.
+//!
+//! 1. The chain `OVN-PROBES` of the table `mangle` puts SYNs from root's processes on the node to custom VPCs' CIDRs in
+//!    netfilter queue 8102.
+//! 2. The daemon lets a SYN go on unchanged unless it is the kubelet's, and a pod on the node has a probe on that
+//!    address and port. For a TCP probe it first connects to the pod, and refuses the SYN if that fails.
+//! 3. `OVN-PROBES` of the table `nat` redirects the connection to port 8102 on the loopback address, where the daemon
+//!    relays it.
+//!
+//! The rules are removed when the daemon starts without the flag, and by `--cleanup`. Kube-OVN's tproxy chains are
+//! removed too; its routing table 10001 stays and has no effect.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,8 @@
 //! Masquerades the connections that this node forwards to a pod, as for a hostPort, whose replies would otherwise take
 //! another way and miss the reverse translation.
+//!
+//! An outside client keeps its address under a distributed gateway, or a centralized one that uses only this node. ECMP
+//! with `gatewayNodeSelectors` counts as using other nodes.
 
 use std::collections::BTreeSet;
 

@@ -2,6 +2,13 @@
 //!
 //! Watched objects are decoded into views that hold only the fields in use, and published as snapshots behind watch
 //! channels ([`Reflector`]).
+//!
+//! If ServiceCIDRs, ProviderNetworks, Vlans, OvnEips, Services or the gateway ConfigMap are forbidden, the daemon is
+//! unready for 20 s and then serves pods without them. What it has already set up for them stays.
+//!
+//! The daemon watches the IP objects labelled `ovn.kubernetes.io/node-name=<node>`. It fetches one by name if the
+//! watch has not delivered it after 0.5 s, or at once for the target pod of a VM migration. Kubernetes 1.29 and 1.30
+//! cannot select Services by type, so there the daemon watches all Services.
 
 mod client;
 mod cluster;

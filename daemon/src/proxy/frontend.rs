@@ -1,4 +1,32 @@
 //! Computes what a node does with connections to each address of a Service.
+//!
+//! How each feature of a Service is served:
+//!
+//! - ClusterIP: For the node's own processes, and for any other packet that reaches the node, such as from a subnet
+//!   with `enableLb: false`. A port that the Service lacks is refused.
+//! - NodePort: On the node's InternalIPs and ExternalIPs or, with `--nodeport-addresses`, on every local address in
+//!   those CIDRs, such as a VIP. Never on localhost.
+//! - LoadBalancer IPs, `externalIPs`: For external hosts, nodes and pods. An ingress with `ipMode: Proxy` is left to
+//!   its load balancer.
+//! - `externalTrafficPolicy: Cluster`: Any endpoint. The connection is masqueraded, so a pod sees the node's join
+//!   address.
+//! - `externalTrafficPolicy: Local`: External clients reach only this node's endpoints and keep their address; without
+//!   one, their packets are dropped. The node itself reaches any endpoint, and so do overlay pods, except through a
+//!   NodePort. A node that calls another node's NodePort translates the connection itself, to keep its address too.
+//! - `internalTrafficPolicy: Local`: The ClusterIP leads to this node's endpoints; without one, packets are dropped.
+//! - `trafficDistribution`, topology hints: The endpoints for this node, else those for its zone, else all. A `Local`
+//!   policy goes first.
+//! - Terminating endpoints: Used while they still serve, if the policy leaves no ready one.
+//! - No endpoints: Connections are refused at once.
+//! - `loadBalancerSourceRanges`: Other clients' packets to the LoadBalancer IPs are dropped, including those of pods
+//!   and nodes. A family without a range admits nobody.
+//! - `sessionAffinity: ClientIP`: Per node, with the Service's timeout. It survives a restart of the daemon. Beyond
+//!   262,144 clients in a family, new ones get none.
+//! - UDP: When a backend stops serving or the first one comes, the flows' conntrack entries are deleted, so they move.
+//!
+//! TCP, UDP and SCTP are served in each family in which the node has an address. Services labelled
+//! `service.kubernetes.io/service-proxy-name` or `service.kubernetes.io/headless` are skipped, and so are
+//! EndpointSlices of type `FQDN`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};

@@ -2,6 +2,10 @@
 //!
 //! [`state`] follows Services and EndpointSlices, [`ruleset`] turns its changes into nftables transactions, and this
 //! file applies them. The rules stay in place while the daemon is down.
+//!
+//! A change writes only the elements that differ, in one transaction. A new daemon replaces the rules only after it has
+//! listed all Services and EndpointSlices. The cost of a packet's lookup depends on neither the number of Services nor
+//! that of endpoints.
 
 mod conntrack;
 mod flows;

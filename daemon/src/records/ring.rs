@@ -1,4 +1,8 @@
 //! The node's recent records, and its counters.
+//!
+//! Each node keeps 100,000 records in the daemon's memory, until it restarts. Connections that differ only in their
+//! source port are one record per second. The namespace with the most records loses its oldest first. Each pod's
+//! names count as 12 records.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::net::IpAddr;

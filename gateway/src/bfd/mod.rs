@@ -3,6 +3,9 @@
 //! The VPC's router learns the MAC of each replica's address from the replica's announcements. To take over, a replica
 //! announces the failed one's addresses as its own, and answers ARP and neighbor discovery for them. It never adds them to
 //! an interface, so its session can come up again.
+//!
+//! The oldest remaining replica takes over, and gives the addresses back when the peer returns. The Vpc's `bfdPort` is
+//! not used: stock OVN can watch a next hop only from a router port that sends all its traffic through one node.
 
 mod daemon;
 mod neighbors;

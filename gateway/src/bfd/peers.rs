@@ -5,6 +5,10 @@
 //!
 //! A peer may also have failed before this process started. So a serving peer whose session has never been up is asked
 //! too, and gets more time to answer.
+//!
+//! - A ready peer whose session has never been up has 10 s to answer. So a takeover outlasts a restart of the
+//!   container, and a NAT gateway keeps its EIPs meanwhile.
+//! - A replica takes over only while the external network's gateway answers it, unless that has never answered.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

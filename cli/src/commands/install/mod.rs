@@ -1,4 +1,7 @@
 //! `weir install`: finds the chart values that suit a cluster, and installs the chart with Helm.
+//!
+//! It reads the cluster, surveys each node with a temporary pod, and chooses the values in pure functions of those
+//! two inputs. It then runs Helm, so that the result is an ordinary release.
 
 mod addresses;
 mod conflicts;

@@ -1,4 +1,11 @@
 //! The local directory that holds a migration's backup and progress.
+//!
+//! - `ovnnb_db.db`, `ovnsb_db.db`: Both databases as standalone files, which `weir nb restore` and `weir sb restore`
+//!   accept.
+//! - `resources.json`: All `kubeovn.io` objects.
+//! - `plan.json`: Weir's objects, and the originals of everything that is replaced or removed.
+//! - `values.yaml`: The chart values.
+//! - `state.json`: The current step.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::Write;

@@ -1,4 +1,20 @@
 //! The `Load_Balancer` rows of a VPC and their attachment to its switches. Services fill in the VIPs.
+//!
+//! The rows and their contents:
+//!
+//! - `cluster-PROTO-loadbalancer`, `vpc-VPC-PROTO-load`: Services without affinity
+//! - `cluster-PROTO-session-loadbalancer`, `vpc-VPC-PROTO-sess-load`: Services with the default affinity timeout
+//! - suffix `-shard-N`: With shards, the VIPs whose address leaves the remainder N
+//! - suffix `-600s`: Services with that timeout
+//! - suffix `-local-ipv4`, `-local-ipv6`: Services whose backends differ by node, as templates over
+//!   `Chassis_Template_Var`
+//! - suffix `-dns`: The cluster's DNS while a routed class exists. That class's switches have `weir_routed_dns_PROTO`
+//!   instead.
+//! - suffix `-retransmits`: The pods behind affinity Services, mapped to themselves, so that the userspace datapath
+//!   passes a retransmitted first packet. The kernel datapath has none.
+//!
+//! A VIP that Kube-OVN wrote for a Service annotated `switch_lb_vip` or `router_lb_vip` is kept until a rule takes the
+//! Service over.
 
 use std::net::IpAddr;
 use std::sync::Arc;

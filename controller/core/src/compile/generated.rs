@@ -1,5 +1,9 @@
 //! Kubernetes objects that a unit generates. Each has an owner reference, so Kubernetes deletes it with its
 //! owner, and the hash of its content, so it is applied only when that changes.
+//!
+//! An object of the same name that belongs to someone else is a conflict, and is never overwritten. A Service's Vip
+//! and a TenantNetwork's objects are cluster-scoped, so they name their owner in an annotation, and the controller
+//! deletes them after it. No finalizer of Weir's can hold up a tenant's namespace.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

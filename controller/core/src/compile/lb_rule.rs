@@ -2,6 +2,13 @@
 //!
 //! A rule generates a headless Service, whose EndpointSlices say which of the selected pods are ready, and
 //! a Vip in each backend subnet as the source of health checks. Listed backends are published in an Endpoints object.
+//!
+//! A rule with `endpoints` also generates the Service's Endpoints object, or takes over the existing one, and
+//! Kubernetes mirrors it to EndpointSlices. Traffic and `Ready` do not depend on it: a controller that may not list
+//! Endpoints logs a warning and generates none.
+//!
+//! After a change from `selector` to `endpoints`, Kubernetes keeps the selector's EndpointSlices. The rule ignores
+//! them. To remove them, delete the Service, which is generated again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};

@@ -3,6 +3,11 @@
 //!
 //! northd's work grows with the square of the number of meters. In a cluster with many subnets, custom VPCs therefore
 //! share a fixed number of them, and a node gives each switch and router a copy of one that drops packets.
+//!
+//! A switch or router has one meter each for requests, next-hop lookups and errors, through its `Copp` row. One that
+//! has a user's `Copp` row keeps it. ACL logs have a meter for each private subnet, each restricted namespace, and each
+//! direction of any other policy without `acl_log_meter_rate`. BFD is not metered. From 512 Subnets on, custom VPCs
+//! share 32 sets of meters.
 
 use crds::scale::{SHARED_METER_MARK, SUBNETS_WITH_SHARED_METERS};
 use ovsdb::Value;

@@ -35,6 +35,21 @@
 //! | shared | address sets, load balancers and routing that other units need |
 //! | retained | port and IP object of a retained address |
 //! | other | a condition or event on objects of unsupported kinds |
+//!
+//! # What OVN costs
+//!
+//! These costs of OVN 25.03 shape the rows:
+//!
+//! - northd's cost is per iteration: with 10,000 ports on a switch, one more takes 60 ms alone and 1.2 ms in a batch
+//!   of 500. Weir batches, and sets `northd-backoff-interval-ms`.
+//! - Among hundreds of switches and routers, a new one waits for a tenth of a full recompute, so that a tenant's Vpc,
+//!   Subnet and first pod share one.
+//! - A change of one VIP costs as much as all VIPs of its load balancer, hence `--service-shards`.
+//! - northd hashes a flow without its meter, so its work is quadratic in the meters. Large clusters share them.
+//! - A negated address set costs about 1,500 flows per node, and the same range as positive CIDRs about 75, so Weir
+//!   subtracts CIDRs itself.
+//! - ovn-controller's work on one list of CIDRs is quadratic, so an ACL holds at most 512.
+//! - Egress ACLs use `apply-after-lb`; otherwise they would see the VIP instead of the backend.
 
 mod accepted_spec;
 mod acl;

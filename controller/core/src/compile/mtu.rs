@@ -2,6 +2,8 @@
 //!
 //! OVN does not fragment, and a packet that is too large for a pod or for the network would vanish. With the option
 //! `gateway_mtu`, the router answers it with an ICMP error, and the sender adapts.
+//!
+//! Each underlay Subnet with `u2oInterconnection` or `logicalGateway` costs OVN four flows for each port of the router.
 
 use std::sync::Arc;
 

@@ -2,6 +2,9 @@
 //!
 //! A port that names any group is also in the deny-all group, below the groups' rules. Pods put themselves
 //! into all of these ([`join`]), in the transaction that creates their port.
+//!
+//! A group is the port group `ovn.sg.NAME`, and the deny-all group is `ovn.sg.kubeovn_deny_all`. An edit replaces a
+//! group's ACLs in one transaction. The `policy` `deny` means the same as `drop`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -3,6 +3,9 @@
 //! `switch_lb_vip` is a port with the router's MAC, and `kube_host_vm_vip` is a plain port. A Vip with a
 //! namespace is also a virtual port that moves between its parent pods. An OVN virtual port has one address,
 //! so a dual-stack Vip has two.
+//!
+//! The two virtual ports are named `VIP` and `VIP.v6`. While a pod borrows a Vip, the Vip's label `ip_reserved` names
+//! the pod's port.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

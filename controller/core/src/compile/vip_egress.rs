@@ -2,6 +2,10 @@
 //!
 //! A pod's own address leaves through its node because the pod is in that node's port group. A virtual IP moves between
 //! pods without the controller's knowledge, so its packets leave through whichever node they come from.
+//!
+//! The pods of all distributed subnets on a node are in the port group `weir_distributed.NODE`, which has one policy
+//! per family. Their virtual IPs are in the address sets `weir_distributed_vips`, which have one for each node and
+//! family.
 
 use std::net::IpAddr;
 

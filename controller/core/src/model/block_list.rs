@@ -3,6 +3,9 @@
 //! Subtracting a scattered address leaves about 20 CIDRs in IPv4. It is far cheaper to drop the exceptions as an address
 //! set and then allow the whole CIDR, below all other rules. Two such rules would drop what the other allows, so a
 //! namespace has only one for each direction.
+//!
+//! The exceptions form address sets of up to 1,024, named `weir_blocked_*`, which are dropped at priority 1998. The
+//! rule's CIDR is allowed at 1997, and all policies of the namespace isolate at 1996.
 
 use ipnet::IpNet;
 

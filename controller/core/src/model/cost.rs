@@ -2,6 +2,22 @@
 //!
 //! An estimate is made without expanding the rule, and does not count pods. What other namespaces run therefore
 //! never puts a policy over its budget.
+//!
+//! The flows of each part:
+//!
+//! - A policy: 100
+//! - A rule, for each protocol, 512 peers and 64 ports: 100
+//! - A CIDR or port, for each protocol: 2
+//! - An `except` address: 2 in the namespace's block list. Elsewhere it leaves about 20 CIDRs in IPv4, and 115 in IPv6.
+//! - A selector within the namespace: 20
+//! - A selector across namespaces: 50 for each value of a required label, or 1,000 without one
+//! - The members of each distinct selector in a restricted namespace: 200, or 1,000 across namespaces
+//! - A named port: The whole rule again for each number that the name has in the namespace, and 4 more times across
+//!   namespaces
+//! - A port of a Service, for each address: 100, and 2 for each endpoint, or 20 with session affinity. A `Local` or
+//!   topology-aware Service adds at least 2 for each node.
+//! - A Service's own affinity timeout: 500
+//! - An entry of `loadBalancerSourceRanges`: 100
 
 use std::iter::Sum;
 use std::net::IpAddr;

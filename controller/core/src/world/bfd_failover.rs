@@ -11,6 +11,9 @@
 //! the peer on that gateway's own node is down: its physical link is what failed.
 //!
 //! The state belongs to one first gateway, and starts afresh when another takes its place.
+//!
+//! Sessions have 5 s to come up after a move. If no gateway worked, the first is tried again after 5 s. The first
+//! gateway gets the port back 30 s after its own node answers again. Both pauses double, up to 16 minutes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

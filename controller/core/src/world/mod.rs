@@ -1,6 +1,11 @@
 //! The world: watched objects, the views and indexes that compile reads, and IP allocations.
 //!
 //! It reports the keys of views that changed. An update that leaves a view equal reports nothing.
+//!
+//! The store reports changed objects by itself, but `World` marks its changes by hand, so new kinds stay out of it.
+//! Views leave out statuses and heartbeats, so those recompile nothing. A Subnet is validated only with those that
+//! overlap it or could share a name in OVN. Ports without an address are retried at a limited rate. If a restored pod
+//! cannot have the address in its annotations, they are removed, and the pod asks as a new one.
 
 mod admission;
 mod allocations;

@@ -1,6 +1,8 @@
 //! Keeps apart the addresses at which one node probes pods of different VPCs.
 //!
 //! A kubelet's probe names only an address, so it cannot always be delivered if two pods of the node have that address.
+//!
+//! A retained address can move to another node, so it is kept apart on all nodes while the subnet has room.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

@@ -2,6 +2,10 @@
 //!
 //! Policies match peers by address. In one address set for the whole cluster, a restricted pod could stand for
 //! any pod of another VPC by taking its address. Each TenantNetwork is a domain, whatever its addresses are.
+//!
+//! Selectors match Weir's own pods in a VPC, such as DNS servers, only in that VPC and its peers, as they do restricted
+//! pods. A cluster-wide policy with pod peers has one port group for each such set of VPCs, and for each
+//! `TenantNetwork`.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

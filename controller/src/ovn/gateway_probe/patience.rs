@@ -2,6 +2,10 @@
 //!
 //! A failed node goes from prompt replies to none. Under overload, replies and the controller's own timers are late
 //! before any probe times out, and then a node gets more time.
+//!
+//! Overload is not taken for a failure. For ten probes after the controller has stalled, or after the node or the join
+//! subnet's router took 450 ms to reply, a node is taken out only by ten misses. Probes during which the controller
+//! stalled are no misses at all. Two replies bring a node back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

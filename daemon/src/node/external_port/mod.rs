@@ -5,6 +5,11 @@
 //!
 //! The daemon itself answers BFD, so during a restart the node gets no new VPC traffic once the detection time has
 //! passed; the port keeps forwarding. It also stops answering while the external gateway is unreachable.
+//!
+//! With the default timers, routers use the other nodes 0.3 s after the daemon dies, and at once after a clean stop.
+//! When the external gateway misses its probes for 3.5 s, the node stops answering for that family and emits an event.
+//! A node with the port has the label `ovn.kubernetes.io/node-ext-gw`. Deleting its `OvnEip` removes the port, the
+//! namespace and the label.
 
 mod desired;
 mod gateway_probe;

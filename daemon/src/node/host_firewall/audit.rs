@@ -1,4 +1,7 @@
 //! Turns audited connections into events. Each connection is named in one, or counted as lost.
+//!
+//! A node records 1,024 connections per family every 3 seconds. An event names ten. After ten events, a node sends
+//! one every 30 seconds, and up to 200 connections wait in the daemon's memory. The last event says how many wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};

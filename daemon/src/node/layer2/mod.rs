@@ -3,6 +3,11 @@
 //! The controller lists up to three nodes for each address. The first answers, and each of the others takes over while
 //! all before it are down. Failover thus needs neither the controller nor the API server. A node reports its takeover,
 //! and the controller then lists it first, so that the address does not move back.
+//!
+//! The standbys probe every 300 ms, and take over after four probes without a reply. So that a restart moves nothing, a
+//! node keeps its addresses for 20 s without its daemon, and for at least 15 s without Open vSwitch. An address returns
+//! to its former node only if that recovers before the controller has recorded the takeover, which takes about four
+//! seconds.
 
 mod conflicts;
 mod health;

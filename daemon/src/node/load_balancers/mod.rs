@@ -3,6 +3,9 @@
 //! A node that announces an address answers pings and refuses other ports. It would otherwise forward such packets, and
 //! with BGP the router would send them back. Any other node leads its pods to a Service with
 //! `externalTrafficPolicy: Local`, since kube-proxy does that only for pods in its `clusterCIDR`.
+//!
+//! Announcing nodes answer pings for the address, and refuse ports that no Service has. The rules are in the nftables
+//! table `inet weir-load-balancers`.
 
 mod rules;
 

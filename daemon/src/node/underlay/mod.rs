@@ -11,6 +11,10 @@
 //!
 //! A failure neither ends the process nor delays pods of other networks. It is reported through labels, an event and
 //! an annotation, and retried.
+//!
+//! The journal of `br-phy` is `weir-tunnel-nic`. Routes move in all tables, and one that the kernel refuses is
+//! retried. A `balance-alb` bond keeps its own MAC addresses. Other entries of `ovn-bridge-mappings` and
+//! `ovn-chassis-mac-mappings` are preserved. When a NIC leaves its bridge, IPv6 is restored last.
 
 pub mod fdb;
 pub mod gateway;

@@ -5,6 +5,8 @@
 //! rewriting the destination MAC to that of a router port.
 //!
 //! Managed flows are identified by their cookies and restored after an external deletion or an OVS restart.
+//!
+//! `weir ofctl NODE dump-flows br-NETWORK cookie=0x1000/-1` lists them; IPv6 has the cookie `0x1001`.
 
 pub mod desired;
 mod run;

@@ -2,6 +2,11 @@
 //!
 //! In each such pod, DNS packets pass through a netfilter queue of the daemon. The queue belongs to the daemon's process,
 //! so DNS works as usual while that is not running.
+//!
+//! A pod's queries take their usual path, also through a service mesh, over UDP and TCP. On a busy node, a recently
+//! denied address may need one retransmission.
+//! - The node answers a UDP query for an allowed name that has no answer after 0.3 seconds, so a custom VPC needs no
+//!   route to DNS for these.
 
 mod allow;
 mod cluster_dns;

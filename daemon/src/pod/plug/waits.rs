@@ -1,5 +1,14 @@
 //! What ADD waits for before creating anything: the pod's annotations and IP object, its Subnet and node
 //! initialisation.
+//!
+//! Pod authors can write annotations but not IP objects, so ADD proceeds only when all of this holds:
+//!
+//! - The IP object exists, is not being deleted, and names the pod's namespace and name. For a KubeVirt VM it may
+//!   name the VirtualMachineInstance that owns the pod.
+//! - It has the addresses of `ip_address`, the MAC of `mac_address` and the subnet of `logical_switch`.
+//!
+//! `cidr`, `gateway`, `routes` and `default_route` need no check, since they act only inside the pod's network
+//! namespace. A lost interface is restored from the IP object.
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -1,4 +1,17 @@
 //! Whether the probes of two pods with the same address can be distinguished.
+//!
+//! What cannot be told apart belongs to the older pod, and the newer pod's redirects to a shared port fail. Age counts
+//! from when the node attached the pod's sandbox, not from the pod's creation. It survives a restart of the daemon, but
+//! not of the node.
+//!
+//! - `Host`, `Accept`, `Accept-Encoding`, `Connection` and `User-Agent` do not tell probes apart.
+//! - The newer pod is also refused for an HTTP request that the kubelet may rewrite: its path is a URL or has
+//!   characters other than letters, digits and `/-._~?=&,:;+@$`, or it sets `Referer`, `Content-Length`, `Trailer` or
+//!   `Transfer-Encoding`.
+//! - A redirect that would lead a probe to the other pod is replaced with status 503.
+//! - If a pod that would be refused is already running when the proxy starts, the older pod gets both pods' requests. A
+//!   plain HTTP request that is only a hook of the older pod is the exception: it reaches that pod while it is being
+//!   deleted, and otherwise neither.
 
 use crate::kube::{Probe, ProbeRequest};
 

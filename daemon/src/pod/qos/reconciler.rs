@@ -1,5 +1,9 @@
 //! Reconciles OVS rows and pod shapers with the QoS annotations, and reports the result as events and in the
 //! [`QosStatus`](super::QosStatus).
+//!
+//! Qdiscs, filters and links that are changed or deleted are restored within seconds. A limit that three repairs in a
+//! row do not restore is `missing`. Changing a delay or loss value replaces the `netem` qdisc, so packets briefly pass
+//! unaffected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

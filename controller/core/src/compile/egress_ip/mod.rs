@@ -2,6 +2,11 @@
 //!
 //! Router policies send its pods' traffic to a next hop in the join subnet. The node whose port has that next hop
 //! recognizes the packets by their destination MAC and translates them, so no node needs a list of pods.
+//!
+//! Generated Vips named `weir-egress-NAME-…` hold the addresses, and a next hop in the subnet `join`. Router policies
+//! send the pods' traffic to that next hop, whose MAC is on the chosen node's port. There, the nftables tables `netdev
+//! weir-egress-hops` and `inet weir-egress` translate it, in conntrack zones from 49,152 up. The address is announced
+//! like that of a LoadBalancer.
 
 mod addresses;
 pub(super) mod hop;

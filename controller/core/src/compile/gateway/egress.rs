@@ -1,4 +1,6 @@
 //! A VpcEgressGateway: its Deployment, and the router policies that spread egress over its ready replicas.
+//!
+//! A replica that is deleted or evicted keeps forwarding for 2 s, while its traffic moves.
 
 use std::sync::Arc;
 

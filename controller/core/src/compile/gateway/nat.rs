@@ -1,6 +1,11 @@
 //! A VpcNatGateway: its workload, the configuration of all its rules, and the policies that lead to it.
 //!
 //! Of several replicas the oldest ready one has the EIPs, since two on one network could not share them.
+//!
+//! The controller writes the whole configuration to the ConfigMap `vpc-nat-gw-NAME-gateway`. `weir-gateway` in the pod
+//! turns it into addresses, routes and one nftables table, and checks them every second. A restarted container changes
+//! nothing, and whatever is deleted by hand comes back. New EIPs are announced by gratuitous ARP and neighbor
+//! advertisement. If it cannot apply the configuration, the pod is not ready and its events say why.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,6 @@
 //! What a gateway announces and learns by BGP. It announces only what its VPC has.
+//!
+//! The pods mount the Secret with the BGP password, so the controller does not read it and no ConfigMap contains it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

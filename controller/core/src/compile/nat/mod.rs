@@ -1,4 +1,10 @@
 //! NAT on a VPC's router: which OvnEips a rule may use, and the rows that all kinds of rules share.
+//!
+//! Each UDP backend of an OvnDnatRule or a load balancer on the router has a `NAT` row of type `dnat` whose `match` is
+//! `0`. It forwards nothing, and makes the router translate fragmented replies. That needs OVN 24.09 or newer, and in
+//! the default VPC the kernel datapath.
+//!
+//! A NAT row is deleted only if Weir created or adopted it, so rows added by hand stay.
 
 pub(super) mod external_config;
 pub(super) mod pod;

@@ -2,6 +2,11 @@
 //!
 //! They use the ACL tiers before and after that of NetworkPolicies. An ACL's priority follows from its own
 //! policy alone, so one policy never rewrites another.
+//!
+//! A policy has the port group `ovn.admin.KIND.NAME`, where `KIND` is `anp`, `banp` or `cnp`. Its ACLs are named
+//! `KIND/NAME/DIRECTION/INDEX`, with at most 40 characters of the name. Peers share the address sets of
+//! NetworkPolicies. With `--enable-anp`, Weir replaces the rows of Kube-OVN's policies. Without it, they stay as they
+//! are.
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -2,6 +2,15 @@
 //!
 //! The ACLs depend on no pod's labels or addresses, apart from the endpoints of shared Services. Pods put themselves
 //! into port groups and address sets ([`crate::compile::selected`]), in the transaction that creates their port.
+//!
+//! Each policy has a port group under Kube-OVN's name, `NAME.NAMESPACE` with dots for dashes. A hash is appended if two
+//! policies would share a name. Equal peer selectors share the address sets `ovn.sel.HASH.ip4` and `.ip6`.
+//!
+//! With cluster-wide policy, egress to the pod's node passes to the baseline tier at 2000, and the rest is dropped at
+//! 1999.
+//!
+//! `except` is compiled to the remaining CIDRs, because a negated match needs many more flows. An ACL holds at most 512
+//! of them.
 
 use std::sync::Arc;
 

@@ -6,6 +6,10 @@
 //!
 //! Every node computes the flows of every switch behind the default router, so up to 255 tenants share one. Its ACLs compare
 //! the blocks of a packet's two addresses. They are the same for any number of tenants, and a new tenant changes no row.
+//!
+//! On each node, the nftables table `inet weir-routed` checks the real source of what the node forwards to a tenant.
+//!
+//! A block is allocated by creating the `IPPool` that is named after it, which only one namespace can do.
 
 pub(super) mod access;
 pub(super) mod blocks;

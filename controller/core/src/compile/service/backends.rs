@@ -1,4 +1,11 @@
 //! Which VPCs serve a Service, and with which of its endpoints.
+//!
+//! - Backends come from EndpointSlices: TCP, UDP and SCTP, both families, named ports, with or without a selector.
+//!   `FQDN` slices are ignored.
+//! - Ready endpoints are used, or all of them with `publishNotReadyAddresses`. If none is ready, terminating endpoints
+//!   that still serve are used.
+//! - `trafficDistribution` and topology hints give a client the endpoints for its node, else those for its zone, else
+//!   all.
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;

@@ -1,6 +1,9 @@
 //! The other address of a dual-stack LoadBalancer Service whose pool has only one family.
 //!
 //! A second Vip holds it. That is named after the first, passes with it to another Service, and ends with it.
+//!
+//! Its suffix is `-ipv4` or `-ipv6`. Different nodes may announce the two addresses, and the second can change without
+//! disturbing the first.
 
 use std::net::IpAddr;
 

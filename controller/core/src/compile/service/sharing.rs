@@ -2,6 +2,10 @@
 //!
 //! One Service owns the Vip and chooses the nodes that announce it. The others only show its addresses in their status.
 //! When the owner leaves, the oldest of them inherits the Vip, so the address is never free or unannounced.
+//!
+//! The first Service owns the Vip, and its traffic policy decides which nodes announce. When it leaves, the oldest of
+//! the others takes over without an interruption. A Service loses the address if an edit makes its key differ from the
+//! owner's, or gives the owner or an older Service one of its ports. A differing traffic policy only gets a warning.
 
 use std::net::IpAddr;
 use std::sync::Arc;

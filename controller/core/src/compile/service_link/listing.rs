@@ -1,5 +1,13 @@
 //! The headless Service that lists an exported Service's pods at their addresses in the default VPC, for clients that
 //! connect to endpoints.
+//!
+//! It copies this from the original:
+//!
+//! - The labels, except `cnpg.io/isManaged`, by which CloudNativePG would claim it.
+//! - Each port's `appProtocol`, and the pods' host names.
+//! - Traefik's annotations `service.serversscheme` and `service.serverstransport`.
+//! - The `prometheus.io/` annotations, except `port`. If that one chooses among several ports, `scrape` is left out
+//!   too; select the port by name.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

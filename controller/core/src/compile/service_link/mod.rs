@@ -6,6 +6,13 @@
 //!
 //! The link router lives on one node. Into the cluster, it forwards only what its load balancers have translated. It
 //! replaces the source with its own address, so neither side sees the other's addresses and their CIDRs may overlap.
+//!
+//! The inner switch is `weir_inner_VPC` and the router `weir_link_VPC`. The Vip `weir-link-VPC` holds its address. The
+//! first link creates the Subnet, which stays. On each node, the nftables table `inet weir-service-links` translates
+//! exported ClusterIPs ahead of kube-proxy or its replacement.
+//!
+//! All links use one load balancer for each shared Service. An exported pod gets a hashed port of the link's address,
+//! which needs no allocation.
 
 mod address;
 pub(super) mod backends;

@@ -7,6 +7,13 @@
 //!
 //! NetworkPolicies share the tier of these ACLs and outrank most. For the pods of restricted namespaces, the list
 //! is therefore repeated in the first tier, where whatever it does not drop passes on.
+//!
+//! Weir's `pass` ACLs of priority 0 keep a forbidden connection blocked through OVN's tiers, so a subnet ACL of
+//! priority 0 is written at 1, and those directly above it move up with it. ACLs that were added with `ovn-nbctl` stay,
+//! unless they carry Kube-OVN's `external_ids`.
+//!
+//! A `drop` or `reject` entry may use `ct.inv` only as `!ct.inv`, and may not use `ct_state`: OVS would refuse its
+//! flow, and with it all later flow updates on every node.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,7 @@
 //! VPC peerings. Each VPC creates its own router port, which names the other as its peer.
+//!
+//! In the default VPC, a policy of priority 29001 exempts a peer's destinations from the one that sends pods' traffic
+//! to their gateway node.
 
 use std::collections::BTreeSet;
 

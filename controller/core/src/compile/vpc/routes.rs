@@ -1,5 +1,14 @@
 //! Static routes of a router: those of the spec, those for `enableBfd`, and in the default VPC the
 //! default routes to the gateway of the join subnet.
+//!
+//! Stock OVN ranks all routes by prefix length. Where that would give another result, Weir writes a router policy of
+//! priority 1 instead of the route. OVN needs some route before it applies policies, so a custom VPC without a default
+//! route then gets one, with a policy that drops what has no other route. The same makes `reroute` policies work
+//! without a static route.
+//!
+//! Kube-OVN gives each subnet of a custom VPC a source route to its own gateway. Weir creates none, because stock OVN
+//! would prefer it to the default route. It keeps an existing one only in a route table that has no other routes, and
+//! only if it hides no subnet.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

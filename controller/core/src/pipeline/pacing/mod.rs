@@ -5,6 +5,20 @@
 //! watch, so every transaction stays atomic. Only the leader holds changes back.
 //!
 //! A change that may take access away does not queue behind the others; see [`Lane`].
+//!
+//! With `--tenant-flow-budget`, each CIDR or port of a rewritten rule costs about 40. Changes that take access away
+//! apply as follows:
+//!
+//! - Deleting a pod, a Service, a NetworkPolicy or a network; ending sharing, peering or external access: At once
+//! - Removing an endpoint: At once. New endpoints wait, unless no ready one would be left in their EndpointSlice.
+//! - Creating a NetworkPolicy, or removing or replacing its rules: At once, within a second allowance of the same size.
+//!   Beyond that, an edited policy allows what both versions do, and a new one isolates its pods while its rules wait.
+//! - Editing a pod's labels or annotations, or a policy's `podSelector`; removing a Service's port or changing its
+//!   source ranges; replacing a network's peers: Before the backlog, within a third allowance
+//!
+//! A waiting object is rewritten in these ways four times. After that, and for a policy that was created beyond the
+//! allowance, an edit or a deletion only removes whole rules or endpoints until its turn. A rule is also removed if it
+//! is too large to compare, or replaces a port's number with its name or a selector with a CIDR.
 
 mod classify;
 mod intersection;

@@ -5,6 +5,14 @@
 //! with the live replica, so a restart, a lost reply and a manual edit are the same case. At most one wave of
 //! transactions is in flight. Changes accumulate meanwhile, and while API writes are backed up, so batches
 //! grow with load.
+//!
+//! A transaction holds about 100 rows, and a wave at most 2,000 operations. New ports go before bulk repairs. Shared
+//! sets and maps are changed by `mutate`, one key at a time. `Copp` and `Sample` rows follow from other rows, and
+//! have sessions of their own behind the same fence.
+//!
+//! Weir chooses row UUIDs, so that a transaction can refer to a row whose insert is still in flight. A recreated row
+//! gets a new one: northd copies a load balancer's UUID to the southbound database, and reusing it can lose the
+//! Service.
 
 mod build;
 pub(crate) mod claims;

@@ -2,6 +2,8 @@
 //!
 //! It takes each unit's old and new facts and reports the rows and memberships that changed. Rows are merged
 //! on demand. Facts are not copied: contributions point into each unit's `Arc`.
+//!
+//! If two units disagree, the smaller key wins and the other gets a condition.
 
 mod entries;
 #[cfg(test)]

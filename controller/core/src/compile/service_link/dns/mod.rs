@@ -1,5 +1,8 @@
 //! The DNS server of a link. Its pods run in the default VPC, where they reach the API server and the cluster's DNS.
 //! The link serves them at the address that pods have in their resolv.conf.
+//!
+//! Reverse lookups find only the network's own Services and endpoints and the shared ClusterIPs. While `dns.addresses`
+//! is invalid, the last valid addresses are served.
 
 pub(crate) mod peers;
 mod workload;

@@ -7,6 +7,43 @@
 //!
 //! Classes are as narrow as possible: they check the vendor id, that names agree with external_ids, the
 //! parent row, and the exact form of matches.
+//!
+//! # What a takeover from Kube-OVN changes
+//!
+//! - `NB_Global`: Sets `external_ids` `kube-ovn-version` and `weir-epoch`, and the option
+//!   `northd-backoff-interval-ms`.
+//! - The external switch and its ports, if a Subnet has that name: Adds `external_ids:weir-owner`.
+//! - Ports of secondary networks and Vips: Adds `external_ids` `provider` and `vip`. A stale secondary port without a
+//!   pod stays.
+//! - Distributed subnets: Replaces the port group and router policies of each subnet and node by those of the node.
+//!   The nodes' flows stay the same.
+//! - Subnets with `natOutgoing`: Adds a `QoS` row that marks UDP replies.
+//! - Nodes: Adds a `Chassis_Template_Var` row for each.
+//! - Dual-stack Vips: Adds a second virtual port.
+//! - Source routes from a custom VPC's subnets to their own gateways: Usually removed.
+//! - Subnets with `u2oInterconnection`: Removes the source route and unused address sets. In a custom VPC, a subnet
+//!   without `routeTable` gets the table `weir_u2o_SUBNET`.
+//! - VPC load balancers: Creates missing ones; sets `options:reject`; clears `options:ct_flush`, since the daemons
+//!   move UDP flows; removes VIPs of no Service; adds address sets and switch ACLs for ClusterIPs.
+//! - NetworkPolicies: Replaces address sets and allow ACLs; port groups and drop ACLs stay.
+//! - SecurityGroups: Replaces allow ACLs; port groups and address sets stay.
+//! - SwitchLBRules and RouterLBRules: Moves their VIPs and health checks to load balancers of their own. Kube-OVN's
+//!   Vips for health checks, named after subnets, can be deleted.
+//! - NAT rules: Adds `external_ids:weir-owner`. Removes the source routes of the default VPC's NAT addresses, which
+//!   policies replace.
+//! - Centralized subnets with ECMP: Replaces the policy with one for each node. Open connections to the outside may
+//!   break once.
+//! - Subnets with `acls`, and private underlay subnets: Adds ACLs that leave packets between pods to the pods' own
+//!   ports.
+//! - NAT and egress gateways: Replaces their policies and removes their BFD sessions.
+//!
+//! Pods, Nodes, Namespaces and IP objects are not written, except for labels and annotations on gateway pods and
+//! rerouted addresses. Services get the annotation `ovn.kubernetes.io/vpc`, and other objects get conditions and
+//! status.
+//!
+//! Without Services, NetworkPolicies and underlay subnets, every node's flows stay identical apart from those source
+//! routes, policies and ACLs, and the meters on packets to ovn-controller. With them, flows change, but addresses,
+//! MACs and VLAN tags do not.
 
 use std::net::IpAddr;
 use std::sync::Arc;
