@@ -229,6 +229,9 @@ keys! {
     TUNNEL_IPS = "tunnel_ips";
     /// Written on Node: The MTU of its new pods in overlay subnets without `mtu`.
     POD_MTU = "pod_mtu";
+    /// Written on Node: A label. While the cluster [switches from another plugin](../operations/other-plugins.md), `true`
+    /// gives the node's new pods to Weir.
+    MIGRATED = "migrated";
     /// Written on Node: Up to 64 [addresses that no subnet may contain](validation.md#addresses-that-nodes-need), each
     /// as `ROLE=ADDRESS`.
     ///

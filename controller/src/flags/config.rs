@@ -8,6 +8,7 @@ use super::settings::{SettingError, invalid};
 pub(super) const TYPE: &str = "OVS_DATAPATH_TYPE";
 pub(super) const MTU: &str = "OVERLAY_MTU";
 pub(super) const SAMPLE_PERCENT: &str = "WEIR_FLOW_SAMPLE_PERCENT";
+pub(super) const PREVIOUS_POD_CIDRS: &str = "WEIR_PREVIOUS_POD_CIDRS";
 const PULL_SECRETS: &str = "WEIR_IMAGE_PULL_SECRETS";
 
 impl Flags {
@@ -17,6 +18,11 @@ impl Flags {
         config.encrypted = self.values.enable_ovn_ipsec;
         config.flow_based_tunnels = self.values.flow_based_tunnels;
         config.secondary = self.values.non_primary_cni_mode;
+        for text in crds::spelling::entries(&env(PREVIOUS_POD_CIDRS).unwrap_or_default()) {
+            let error =
+                |_| invalid("--previous-pod-cidrs", format!("`{text}` is not a CIDR"), "give ADDRESS/LENGTH");
+            config.previous_pod_cidrs.push(text.parse().map_err(error)?);
+        }
         config.provider_pools = self.values.enable_lb_svc;
         let pull_secrets = env(PULL_SECRETS).unwrap_or_default();
         config.pull_secrets = crds::spelling::entries(&pull_secrets).map(Into::into).collect();

@@ -83,6 +83,7 @@ impl Flags {
             super::config::TYPE => &values.datapath_type,
             super::config::MTU => &values.overlay_mtu,
             super::config::SAMPLE_PERCENT => &values.flow_sample_percent,
+            super::config::PREVIOUS_POD_CIDRS => &values.previous_pod_cidrs,
             WEBHOOK_ROUTE => &values.webhook_route,
             WEBHOOK_PORT => &values.webhook_port,
             WEBHOOK_ORDERING => &values.webhook_ordering,

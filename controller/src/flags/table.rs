@@ -124,6 +124,8 @@ flags! {
       "The nodes use flow-based tunnels; the chart's networking.flowBasedTunnels sets it (Weir only)"),
     non_primary_cni_mode: Bool = (TOPO, "non-primary-cni-mode", "false", Active,
       "Serve only the interfaces that Multus asks for; the chart's networking.secondary sets it"),
+    previous_pod_cidrs: Text = (TOPO, "previous-pod-cidrs", "", Active,
+      "The pod ranges of the plugin from which the cluster is switching. Defaults to env WEIR_PREVIOUS_POD_CIDRS (Weir only)"),
     cluster_tcp_loadbalancer: Text = (LB, "cluster-tcp-loadbalancer", "cluster-tcp-loadbalancer", Active,
       "Name of the TCP load balancer"),
     service_shards: Text = (LB, "service-shards", "auto", Active,

@@ -81,6 +81,7 @@ mod other;
 pub(crate) mod own_node;
 mod pod;
 mod policies;
+pub(crate) mod previous_plugin;
 mod probe_sources;
 mod provider;
 mod quota;

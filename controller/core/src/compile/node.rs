@@ -10,7 +10,7 @@ use crds::{keys, names};
 use ovsdb::Value;
 use serde_json::json;
 
-use super::{balancer, egress_ip, own_node, probe_sources, rows};
+use super::{balancer, egress_ip, own_node, previous_plugin, probe_sources, rows};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::io::Config;
@@ -61,6 +61,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     };
     join_port(&config.node_switch, &allocation, egress_ip::hop::of_node(view, name), &mut facts);
     to_node(&config.cluster_router, name, &node, &allocation, &mut facts);
+    previous_plugin::route(config, name, &allocation, &mut facts);
     to_local_dns(config, name, &allocation, &mut facts);
     own_node::allow(view, name, own_node::addresses(&node, &allocation).iter(), &mut facts);
     probe_sources::admit(view, name, &allocation, &mut facts);

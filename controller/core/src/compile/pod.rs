@@ -15,7 +15,10 @@ use super::gateway::listed_eips;
 use super::lookup::gateways;
 use super::subnet::localnet::{self, Segment};
 use super::subnet::{acls, gateway};
-use super::{dhcp, nat, restored, restricted, routed, rows, security_group, selected, steering, u2o, vip};
+use super::{
+    dhcp, nat, previous_plugin, restored, restricted, routed, rows, security_group, selected, steering, u2o,
+    vip,
+};
 use crate::compile::view::View;
 use crate::model::compiled::{
     Column, EventFact, Facts, Fields, Gate, Gone, Keep, Kind, KubeFact, ObjectRef, RowKey, Table,
@@ -104,6 +107,7 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
     let Some(pod) = view.pod(namespace, name).filter(|pod| pod.wants_network) else { return facts };
     let object = ObjectRef::namespaced(Kind::Pod, namespace.clone(), name.clone());
     let interfaces = if pod.networks { view.interfaces(namespace, name) } else { None };
+    previous_plugin::join(view, &pod, &mut facts);
     let mut published = Vec::new();
     // It has one interface less.
     let updated = interfaces.as_ref().is_some_and(|interfaces| !interfaces.stale.is_empty());
@@ -192,7 +196,15 @@ fn interface(
         logical_port(view, object, nic, &subnet, &allocation, facts);
         let grouped = security_group::join(view, object, serving, (&subnet, &allocation), facts);
         let vips = vip::of_port(view, object, serving, &subnet, &allocation);
-        let port = selected::Port { provider: nic.provider, allocation: &allocation, vips: &vips, grouped };
+        let previous =
+            if nic.provider == keys::DEFAULT_PROVIDER { pod.previous_ips } else { Default::default() };
+        let port = selected::Port {
+            provider: nic.provider,
+            allocation: &allocation,
+            vips: &vips,
+            previous,
+            grouped,
+        };
         rerouted = selected::join(view, (object, &pod.uid), &port, facts);
         acls::join_vlan(&allocation.subnet, &subnet, &allocation.port, facts);
         if confined.is_some() {
@@ -201,6 +213,7 @@ fn interface(
             super::subnet::stateless::join(view, object, &subnet, &allocation, facts);
         }
         if nic.provider == keys::DEFAULT_PROVIDER {
+            previous_plugin::check_subnet(view.config(), object, pod, &allocation.subnet, facts);
             eip = nat::pod::add(view, object, serving, &allocation, facts);
         }
         for problem in

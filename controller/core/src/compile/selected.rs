@@ -3,6 +3,8 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use crds::net::DualIps;
+
 use super::acl::Direction;
 use super::admin_policy::{self, Part};
 use super::{egress_ip, gateway, peer_sets, policy, policy_gaps, revocation, rows, steering};
@@ -19,6 +21,8 @@ pub(super) struct Port<'a> {
     pub(super) allocation: &'a Allocation,
     /// The virtual IPs that it may hold. To policies, they are addresses of the pod.
     pub(super) vips: &'a [IpAddr],
+    /// So are those that it still has from another plugin.
+    pub(super) previous: DualIps,
     /// As in [`Part`].
     pub(super) grouped: bool,
 }
@@ -27,7 +31,7 @@ pub(super) struct Port<'a> {
 pub(super) fn join(
     view: &dyn View,
     (pod, uid): (&ObjectRef, &Arc<str>),
-    &Port { provider, allocation, vips, grouped }: &Port<'_>,
+    &Port { provider, allocation, vips, previous, grouped }: &Port<'_>,
     facts: &mut Facts,
 ) -> bool {
     let (stores, config, mut gateways) = (view.stores(), view.config(), Vec::new());
@@ -41,7 +45,7 @@ pub(super) fn join(
         }
         let common = selector.set_name(port);
         for sets in domains.iter().map(|domain| peer_sets::in_domain(&common, domain)) {
-            let addresses = allocation.ips().chain(vips.iter().copied());
+            let addresses = allocation.ips().chain(vips.iter().copied()).chain(previous.iter());
             facts.entries.extend(addresses.map(|ip| rows::address(&sets, ip)));
         }
     };

@@ -20,6 +20,8 @@ pub struct Config {
     pub flow_based_tunnels: bool,
     /// `--non-primary-cni-mode`: another plugin gives pods their default interface.
     pub secondary: bool,
+    /// `--previous-pod-cidrs`: the ranges of the plugin from which the cluster is switching.
+    pub previous_pod_cidrs: Vec<ipnet::IpNet>,
     /// `--overlay-mtu`: the MTU of overlay pods, unless the nodes derive it.
     pub mtu: Option<u16>,
     /// `--service-shards`: how many load balancers share the default VPC's plain TCP Services. 0 is none.

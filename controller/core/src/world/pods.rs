@@ -12,6 +12,7 @@ impl World {
     pub(super) fn set_pod(&mut self, unix_s: i64, pod: Arc<Pod>) {
         let (namespace, name) = (pod.meta.namespace.clone(), pod.meta.name.clone());
         let mut view = project::pod(&pod, unix_s, self.config.keep_vm_ip);
+        view.previous_ips = project::previous_ips(&pod, &self.config.previous_pod_cidrs);
         view.networks |= self.config.secondary;
         view.networks |= self.port_taken(&namespace, view.machine(&self.config).unwrap_or(&name)).is_some();
         let old = self.stored_pod(&namespace, &name).map(|s| (s.view.clone(), s.object.meta.deleting_at));

@@ -4,6 +4,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::keys;
+use crds::net::DualIps;
+use ipnet::IpNet;
 
 use crate::model::projected::{INSTANCE, NodeView, PodView};
 use crate::model::watched::{Meta, Node, Pod, StringMap};
@@ -79,6 +81,16 @@ pub(crate) fn pod(pod: &Pod, unix_s: i64, keep_vm_ip: bool) -> PodView {
         owner: owner(&pod.meta),
         kept: super::retain::annotations(&pod.meta, keep_vm_ip),
         networks: names_networks(&pod.meta),
+        previous_ips: DualIps::default(),
+    }
+}
+
+/// The pod's addresses in the previous plugin's ranges. Any other address in its status recompiles nothing.
+pub(crate) fn previous_ips(pod: &Pod, ranges: &[IpNet]) -> DualIps {
+    let is_previous = |ip: IpAddr| ranges.iter().any(|range| range.contains(&ip));
+    DualIps {
+        v4: pod.reported_ips.v4.filter(|ip| is_previous((*ip).into())),
+        v6: pod.reported_ips.v6.filter(|ip| is_previous((*ip).into())),
     }
 }
 

@@ -170,6 +170,7 @@ impl Cluster {
         cluster.nodes.insert("n-1".into(), Arc::new(node));
         cluster.hold("node-n-1", "join", families.v4("100.64.0.2"), families.v6("fd00:100:64::2"), 1);
         let pod = PodView {
+            previous_ips: Default::default(),
             uid: "pod-uid".into(),
             node: "n-1".into(),
             wants_network: true,

@@ -46,7 +46,7 @@ impl RowKey {
             Table::LoadBalancer => Some("vips"),
             Table::ChassisTemplateVar => Some("variables"),
             Table::AddressSet
-                if [SELECTOR_SET, BLOCKED_SET, CLUSTER_IP_SET, LINK_SET, VIP_SET]
+                if [SELECTOR_SET, BLOCKED_SET, CLUSTER_IP_SET, LINK_SET, VIP_SET, PREVIOUS_SET]
                     .iter()
                     .any(|set| self.key.starts_with(set))
                     || crds::egress::owner_of_set(&self.key).is_some()
@@ -65,6 +65,8 @@ pub(crate) const SELECTOR_SET: &str = "ovn.sel.";
 pub(crate) const LINK_SET: &str = "weir_link_";
 /// Name prefix of the address sets of virtual IPs that leave through their node.
 pub(crate) const VIP_SET: &str = "weir_distributed_vips";
+/// Name prefix of the address sets of a node's pods that still use the previous plugin.
+pub(crate) const PREVIOUS_SET: &str = "weir_previous.";
 /// Name prefix of the address sets of block lists.
 pub(crate) const BLOCKED_SET: &str = "weir_blocked_";
 /// Name prefix of the port groups and address sets of SecurityGroups.

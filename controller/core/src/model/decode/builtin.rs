@@ -22,6 +22,7 @@ impl Decoder {
         Ok(Pod {
             meta,
             agent_image,
+            reported_ips: status.ips(),
             probed: spec.is_probed(),
             ready: generated && raw.status::<WireNodeStatus>()?.is_ready(),
             named_ports: super::share_small(&mut self.ports, &ports, ports.iter().map(|it| it.name.len())),

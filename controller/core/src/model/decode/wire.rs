@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crds::net::DualIps;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
@@ -109,6 +110,23 @@ impl WirePodSpec {
 pub(super) struct WirePodStatus {
     pub(super) phase: Option<String>,
     pub(super) reason: Option<String>,
+    #[serde(rename = "podIPs")]
+    pod_ips: Option<Vec<WirePodIp>>,
+}
+
+#[derive(Deserialize)]
+struct WirePodIp {
+    ip: Option<String>,
+}
+
+impl WirePodStatus {
+    pub(super) fn ips(&self) -> DualIps {
+        let texts = || self.pod_ips.iter().flatten().filter_map(|entry| entry.ip.as_deref());
+        DualIps {
+            v4: texts().find_map(|text| text.parse().ok()),
+            v6: texts().find_map(|text| text.parse().ok()),
+        }
+    }
 }
 
 #[derive(Default, Deserialize)]

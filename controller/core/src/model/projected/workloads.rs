@@ -3,6 +3,8 @@
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
+use crds::net::DualIps;
+
 use crate::model::watched::StringMap;
 
 /// The view of a pod: what its port depends on.
@@ -25,6 +27,8 @@ pub(crate) struct PodView {
     pub(crate) kept: StringMap,
     /// It has, or had, secondary interfaces.
     pub(crate) networks: bool,
+    /// The addresses that it has from the plugin from which the cluster is switching.
+    pub(crate) previous_ips: DualIps,
 }
 
 impl PodView {

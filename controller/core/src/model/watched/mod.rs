@@ -158,6 +158,9 @@ pub(crate) struct Pod {
     pub(crate) probed: bool,
     /// The image of a generated pod that runs nothing but the gateway agent.
     pub(crate) agent_image: Option<Arc<str>>,
+    /// `status.podIPs`.
+    #[serde(skip)]
+    pub(crate) reported_ips: crds::net::DualIps,
 }
 
 /// A node.

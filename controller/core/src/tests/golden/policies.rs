@@ -224,3 +224,43 @@ fn an_invalid_ip_block_allows_nothing() {
     assert!(bench.row("ACL", "web/p").is_some() && !all_rows(&bench).contains("@p.web && ip4"));
     assert!(bench.warned(&policy("p"), &["allows nothing"]));
 }
+
+#[test]
+fn a_pod_of_the_previous_plugin_is_a_peer_and_is_routed_to_its_node() {
+    let mut bench = with_pods();
+    add(&mut bench, &policy("p"), from_api());
+    let rows_before = all_rows(&bench);
+
+    let config = crate::model::config::Config {
+        base: super::config(super::Families::V4).into(),
+        previous_pod_cidrs: vec!["10.244.0.0/16".parse().unwrap()],
+        ..Default::default()
+    };
+    bench.processes.iter_mut().for_each(|process| process.paused = true);
+    let process = bench.start_with(super::Core::with_config(config, crate::compile::compile));
+    bench.elect(process);
+    bench.settle();
+
+    let report = |bench: &mut Bench, name: &str, ip: &str| {
+        edit(bench, &pod(name), json!({ "status": { "podIPs": [{ "ip": ip }] } }));
+        addresses(bench).iter().filter(|address| *address == ip).count()
+    };
+    assert_eq!(report(&mut bench, "api", "192.0.2.9"), 0, "it is outside the ranges");
+    assert_eq!(report(&mut bench, "db", "10.244.1.8"), 1, "only the node's set has it");
+    assert_eq!(report(&mut bench, "api", "10.244.1.9"), 2, "the policy's set has it too");
+
+    let of_node = bench.row("Address_Set", "weir_previous.n_1.ip4").unwrap();
+    assert_eq!(of_node.get("addresses").unwrap().set_strings().count(), 2);
+    let policies = bench.rows("Logical_Router_Policy");
+    let route =
+        policies.iter().find(|row| row.str("match") == Some("ip4.dst == $weir_previous.n_1.ip4")).unwrap();
+    let join_address = bench.api.annotation(&cluster(Kind::Node, "n-1"), crds::keys::IP_ADDRESS);
+    assert_eq!(route.get("nexthops").unwrap().set_strings().next(), join_address);
+
+    // A new sandbox gets Weir's address.
+    report(&mut bench, "api", "10.16.0.3");
+    assert!(!addresses(&bench).contains(&"10.244.1.9".into()));
+
+    restart_with(&mut bench, |_| ());
+    assert_eq!(all_rows(&bench), rows_before);
+}

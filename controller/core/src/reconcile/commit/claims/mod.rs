@@ -135,6 +135,7 @@ pub(crate) fn claim(config: &Config, table: Table, row: &Row, holder: Option<Hol
         Table::AddressSet => {
             pool_set(&row)
                 || nodes_set(&row)
+                || is_for_previous_pods(&row)
                 || row.u2o()
                 || policies::address_set(&row)
                 || services::address_set(&row)
@@ -144,7 +145,7 @@ pub(crate) fn claim(config: &Config, table: Table, row: &Row, holder: Option<Hol
         Table::Meter => policies::meter(row.name()),
         Table::MeterBand => parent.is_some_and(policies::meter),
         Table::StaticRoute => row.u2o() || (row.vendor() && row.only(&["vendor", "weir-route"])),
-        Table::Policy => row.u2o() || policy(config, &row, parent),
+        Table::Policy => row.u2o() || is_for_previous_pods(&row) || policy(config, &row, parent),
         Table::Acl => holder.is_some_and(|holder| acl(&row, holder) || policies::acl(&row, holder)),
         Table::DhcpOptions => dhcp_options(&row),
         Table::HaChassisGroup => {
@@ -381,6 +382,11 @@ fn pool_set(row: &TaggedRow<'_>) -> bool {
 /// The address set of node addresses, for private subnets.
 fn nodes_set(row: &TaggedRow<'_>) -> bool {
     row.vendor() && row.only(&["vendor"]) && [true, false].iter().any(|v4| row.name() == rows::nodes_set(*v4))
+}
+
+/// An address set or router policy for the pods of the plugin from which the cluster is switching.
+fn is_for_previous_pods(row: &TaggedRow<'_>) -> bool {
+    row.vendor() && row.id(crate::compile::previous_plugin::MARK).is_some()
 }
 
 /// The kinds of router policies that Weir creates.
