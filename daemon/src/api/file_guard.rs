@@ -16,6 +16,7 @@ use crate::base::flags::Flags;
 use crate::base::socket::{self, SocketFile};
 use crate::host::install;
 use crate::host::sys::FolderWatch;
+use crate::node::previous_plugin::has_switched;
 
 /// The resync interval.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
@@ -106,9 +107,7 @@ pub async fn serve(
 pub async fn conflist(flags: Arc<Flags>, readiness: Readiness, cancel: CancellationToken) {
     if flags.non_primary_cni_mode {
         // With it, the runtime or Multus could take Weir for the primary network.
-        if let Err(error) = install::conflist::remove(&flags.cni_conf_dir, &flags.cni_conf_name) {
-            tracing::warn!(error = %error, "failed to remove Weir's CNI configuration");
-        }
+        remove_conflist(&flags);
         return cancel.cancelled().await;
     }
     tokio::select! {
@@ -117,6 +116,35 @@ pub async fn conflist(flags: Arc<Flags>, readiness: Readiness, cancel: Cancellat
         ready = readiness.ready() => if !ready { return },
     }
     keep_conflist(&flags, cancel).await;
+}
+
+/// Like [`conflist`] while the node has switched from the previous plugin. Otherwise keeps the configuration away.
+pub(crate) async fn conflist_if_switched(flags: Arc<Flags>, readiness: Readiness, cancel: CancellationToken) {
+    let name: Arc<str> = flags.node_name().into();
+    let nodes = &readiness.cluster.nodes;
+    let mut changes = nodes.subscribe();
+    // While the Node is unknown, the file stays as it is.
+    let read = || nodes.object(&name).as_deref().map(has_switched);
+
+    loop {
+        let switched = read();
+        if switched == Some(false) {
+            remove_conflist(&flags);
+        }
+
+        let relabelled = async { while read() == switched && changes.changed().await.is_ok() {} };
+        tokio::select! {
+            () = cancel.cancelled() => return,
+            () = conflist(flags.clone(), readiness.clone(), cancel.clone()), if switched == Some(true) => return,
+            () = relabelled => {}
+        }
+    }
+}
+
+fn remove_conflist(flags: &Flags) {
+    if let Err(error) = install::conflist::remove(&flags.cni_conf_dir, &flags.cni_conf_name) {
+        tracing::warn!(error = %error, "failed to remove Weir's CNI configuration");
+    }
 }
 
 async fn keep_conflist(flags: &Flags, cancel: CancellationToken) {

@@ -54,6 +54,8 @@ pub struct Gateway {
     pub(crate) exclusions: super::Exclusions,
     /// Another plugin has the pod network, so only `natOutgoing` and the closed ports need rules.
     pub(crate) secondary: bool,
+    /// The pod ranges of the plugin from which the cluster is switching.
+    pub(crate) previous_pods: Vec<ipnet::IpNet>,
     /// The pods that may connect to the databases.
     pub(crate) database_clients: BTreeSet<ipnet::IpNet>,
 }
@@ -89,6 +91,7 @@ impl Gateway {
             rerouted: BTreeSet::new(),
             exclusions: Default::default(),
             secondary: false,
+            previous_pods: Vec::new(),
             database_clients: BTreeSet::new(),
         }
     }
@@ -113,6 +116,7 @@ impl Gateway {
             wanted.ipv4 = inputs.ipv4.then(|| rules::secondary(inputs, Family::V4));
             wanted.ipv6 = inputs.ipv6.then(|| rules::secondary(inputs, Family::V6));
         }
+        super::previous_plugin::pass_on(&mut wanted, &self.previous_pods);
         super::database_clients::admit(&mut wanted, &self.database_clients);
         // Rules cannot be written without their ipsets.
         if self.routes_only || observed.sets_unread { wanted.without_firewall() } else { wanted }

@@ -18,6 +18,7 @@ mod matches;
 mod objects;
 mod obsolete;
 pub mod policy;
+mod previous_plugin;
 pub(crate) mod probes;
 mod replies;
 mod routes;

@@ -18,13 +18,13 @@ use crate::host::drift;
 use crate::host::firewall::Tools;
 use crate::host::install::{enable_forwarding, loosen_reverse_path};
 use crate::host::netlink::{self, ALL_LINKS, Change, MAIN_TABLE, Route, waiting};
-use crate::host::nft::KeptTable;
 use crate::host::sys::SysctlOutcome;
 use crate::kube::{Cluster, EventType, IpView, NodeView, ObjectRef, PodView, Snapshot, SubnetView};
 use crate::node::api_path::ApiPath;
 use crate::node::api_path::routes::RouteGuard;
 use crate::node::init::{Join, NodeStatus};
-use crate::node::{pause, tunnel_guard};
+use crate::node::other_plugin::OtherPlugin;
+use crate::node::pause;
 use crate::ovs::OVN0;
 use crate::pod::plug::Plugger;
 
@@ -122,7 +122,7 @@ impl HostLoop {
     /// Runs until cancelled.
     pub async fn run(self, cancel: CancellationToken) {
         let none = watch::channel(Some(BTreeSet::new())).1;
-        self.run_with(none.clone(), none, ApiPath::default(), cancel).await;
+        self.run_with(none.clone(), none, Vec::new(), ApiPath::default(), cancel).await;
     }
 
     /// Like [`Self::run`], but also brings back the replies of rerouted pods, and keeps the path to the API open.
@@ -130,6 +130,7 @@ impl HostLoop {
         mut self,
         rerouted: PodAddresses,
         database_clients: PodAddresses,
+        previous_pods: Vec<ipnet::IpNet>,
         path: ApiPath,
         cancel: CancellationToken,
     ) {
@@ -147,10 +148,9 @@ impl HostLoop {
             }
         };
         gateway.secondary = self.flags.non_primary_cni_mode;
-        if !gateway.secondary
-            && let Err(error) = tunnel_guard::remove().await
-        {
-            tracing::warn!(error = %error, "failed to remove the rules of the secondary CNI mode");
+        gateway.previous_pods = previous_pods;
+        if let Err(error) = OtherPlugin::remove_unused(&gateway).await {
+            tracing::warn!(error = %error, "failed to remove the rules for another plugin's pods");
         }
         let host = self.plugger.host.clone();
         let poll = drift::look(host, gateway.backend(), self.reports.clone(), cancel.clone());
@@ -161,7 +161,7 @@ impl HostLoop {
         let cluster = self.plugger.cluster.clone();
         let mut last: Option<Inputs> = None;
         let mut failing = false;
-        let mut guard = KeptTable::default();
+        let mut guard = OtherPlugin::default();
         let mut verified = Instant::now();
         let mut reported = BTreeSet::new();
         loop {
@@ -388,7 +388,7 @@ impl HostLoop {
     async fn pass(
         &mut self,
         gateway: &mut Gateway,
-        guard: &mut KeptTable,
+        guard: &mut OtherPlugin,
         routes: &mut RouteGuard,
         mut inputs: Inputs,
         reported: &mut BTreeSet<String>,
@@ -411,8 +411,8 @@ impl HostLoop {
         routes.begin(&mut gateway.exclusions, &inputs, &observed.routes).await;
         let mut report = gateway.apply(&observed, &inputs).await;
         report.problems.extend(routes.problems(&gateway.exclusions, &inputs));
-        if let Err(error) = self.guard_tunnels(guard, &inputs).await {
-            report.problems.push(format!("failed to close the tunnel port to pods: {error}"));
+        if let Err(error) = guard.ensure(gateway, &self.plugger.ovs, &inputs).await {
+            report.problems.push(format!("failed to write the rules for another plugin's pods: {error}"));
             report.retry = true;
         }
         if !report.changes.is_empty() {
@@ -435,15 +435,6 @@ impl HostLoop {
             self.applied.send_if_modified(|applied| !std::mem::replace(applied, true));
         }
         ok.then_some(inputs)
-    }
-
-    async fn guard_tunnels(&self, guard: &mut KeptTable, inputs: &Inputs) -> anyhow::Result<()> {
-        if !self.flags.non_primary_cni_mode {
-            return Ok(());
-        }
-        let vxlan = self.plugger.ovs.view().root_external_id("ovn-encap-type") == Some("vxlan");
-        let nodes = &inputs.other_node_ips | &inputs.other_node_addresses;
-        tunnel_guard::ensure(guard, if vxlan { 4789 } else { 6081 }, &nodes).await
     }
 
     /// Reports that the host state could not be read.

@@ -1,6 +1,6 @@
 //! Keeps the pods of another plugin away from the tunnel port, where they could inject packets into any VPC.
 //!
-//! As a secondary CNI, the daemon's iptables rules cover only Weir's own subnets.
+//! The daemon's iptables rules cover only Weir's own subnets.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

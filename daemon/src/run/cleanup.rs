@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use futures::TryFutureExt;
 use ovsdb::Endpoint;
 use tokio::net::UnixStream;
 use tokio::sync::broadcast;
@@ -27,7 +28,10 @@ use crate::node::init::{Initialiser, Inputs};
 use crate::node::ipsec::{guard, remove_keys};
 use crate::node::underlay::Underlay;
 use crate::node::underlay::managers::Managers;
-use crate::node::{flow_tunnels, tunnel_guard};
+use crate::node::{
+    egress_ips, flow_tunnels, host_firewall, load_balancers, previous_plugin, routed, service_links,
+    tunnel_guard, wireguard,
+};
 use crate::ovs::OVN0;
 use crate::ovs::{BR_INT, Interface, Ovs, View, plan};
 use crate::pod::plug::{journal, names, without_port};
@@ -57,47 +61,7 @@ pub async fn run(flags: &Flags, host: HostNet) -> anyhow::Result<Vec<String>> {
     files(flags, &mut done, &mut left);
     note(switch(flags, &host, &mut done, &mut left).await, "OVS", &mut left);
     note(firewall(&host, &mut done).await, "the firewall", &mut left);
-    match crate::proxy::remove().await {
-        Ok(removed) => done.extend(removed.then(|| "removed the nftables rules for Services".to_owned())),
-        Err(error) => left.push(format!("the rules for Services: {error}")),
-    }
-    match guard::remove().await {
-        Ok(removed) => done.extend(removed.then(|| "removed the nftables rules for IPsec".to_owned())),
-        Err(error) => left.push(format!("the rules for IPsec: {error}")),
-    }
-    match crate::node::host_firewall::remove().await {
-        Ok(removed) => done.extend(removed.then(|| "removed the host firewall".to_owned())),
-        Err(error) => left.push(format!("the host firewall: {error}")),
-    }
-    match crate::node::service_links::remove().await {
-        Ok(removed) => done.extend(removed.then(|| "removed the rules for exported Services".to_owned())),
-        Err(error) => left.push(format!("the rules for exported Services: {error}")),
-    }
-    match crate::node::routed::forwarding::remove().await {
-        Ok(removed) => done.extend(removed.then(|| "removed the rules for routed tenants".to_owned())),
-        Err(error) => left.push(format!("the rules for routed tenants: {error}")),
-    }
-    match crate::node::load_balancers::remove().await {
-        Ok(removed) => {
-            done.extend(removed.then(|| "removed the rules for LoadBalancer addresses".to_owned()))
-        }
-        Err(error) => left.push(format!("the rules for LoadBalancer addresses: {error}")),
-    }
-    match crate::node::egress_ips::remove().await {
-        Ok(removed) => done.extend(removed.then(|| "removed the rules for EgressIPs".to_owned())),
-        Err(error) => left.push(format!("the rules for EgressIPs: {error}")),
-    }
-    match crate::node::wireguard::remove().await {
-        Ok(removed) => done.extend(removed.then(|| "removed the rules for WireGuard".to_owned())),
-        Err(error) => left.push(format!("the rules for WireGuard: {error}")),
-    }
-    let of_flow_tunnels = flow_tunnels::remove().await;
-    match tunnel_guard::remove().await.and_then(|removed| Ok(removed | of_flow_tunnels?)) {
-        Ok(removed) => {
-            done.extend(removed.then(|| "removed the nftables rules for the tunnel port".to_owned()))
-        }
-        Err(error) => left.push(format!("the rules for the tunnel port: {error}")),
-    }
+    nftables(&mut done, &mut left).await;
     if left.is_empty() {
         return Ok(done);
     }
@@ -105,6 +69,25 @@ pub async fn run(flags: &Flags, host: HostNet) -> anyhow::Result<Vec<String>> {
         tracing::info!("{line}");
     }
     bail!("cleanup incomplete; fix these errors and rerun --cleanup: {}", left.join("; "))
+}
+
+async fn nftables(done: &mut Vec<String>, left: &mut Vec<String>) {
+    let mut record = |what: &str, result: anyhow::Result<bool>| match result {
+        Ok(removed) => done.extend(removed.then(|| format!("removed {what}"))),
+        Err(error) => left.push(format!("{what}: {error}")),
+    };
+
+    record("the nftables rules for Services", crate::proxy::remove().err_into().await);
+    record("the nftables rules for IPsec", guard::remove().err_into().await);
+    record("the host firewall", host_firewall::remove().err_into().await);
+    record("the rules for exported Services", service_links::remove().err_into().await);
+    record("the rules for routed tenants", routed::forwarding::remove().err_into().await);
+    record("the rules for LoadBalancer addresses", load_balancers::remove().err_into().await);
+    record("the rules for EgressIPs", egress_ips::remove().await);
+    record("the rules for WireGuard", wireguard::remove().await);
+    record("the rules for the previous plugin's pods", previous_plugin::remove().err_into().await);
+    record("the nftables rules for flow-based tunnels", flow_tunnels::remove().err_into().await);
+    record("the nftables rules for the tunnel port", tunnel_guard::remove().err_into().await);
 }
 
 fn note(result: anyhow::Result<()>, what: &str, left: &mut Vec<String>) {

@@ -173,7 +173,9 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
         host: host.clone(),
         changes: changes.subscribe(),
     };
-    let (initialiser, network, status) = Initialiser::new(inputs).await?;
+    let (mut initialiser, network, status) = Initialiser::new(inputs).await?;
+    let is_switching = !options.previous_pod_cidrs.is_empty();
+    initialiser.is_switching = is_switching;
     let mut plugger = Plugger::new(
         node,
         cluster.clone(),
@@ -383,7 +385,11 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
         "database client watch",
         crate::node::database_clients::follow(kube.clone(), options.database_clients, router, publish),
     );
-    tasks.keep("host network loop", host_loop.run_with(rerouted, clients, api_path, cancel.clone()));
+    let previous_pods = options.previous_pod_cidrs.to_vec();
+    tasks.keep(
+        "host network loop",
+        host_loop.run_with(rerouted, clients, previous_pods, api_path, cancel.clone()),
+    );
     let ports = portloop::keep_ports(plugger.clone(), flags.clone(), changes.subscribe(), cancel.clone());
     tasks.keep("port settings loop", ports);
     tasks.keep(
@@ -398,7 +404,11 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
     tasks.keep("heap trimmer", trim::give_back(plugger.clone(), cancel.clone()));
     let lost = plug::orphans::run(plugger, changes.subscribe(), feed, cancel.clone());
     tasks.keep("orphan cleanup loop", lost);
-    tasks.keep("CNI configuration guard", file_guard::conflist(flags.clone(), readiness, cancel.clone()));
+    let configuration = match is_switching {
+        true => file_guard::conflist_if_switched(flags.clone(), readiness, cancel.clone()).boxed(),
+        false => file_guard::conflist(flags.clone(), readiness, cancel.clone()).boxed(),
+    };
+    tasks.keep("CNI configuration guard", configuration);
 
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let asked = async {

@@ -1,6 +1,10 @@
 //! The flags beyond [`super::Flags`]. The chart passes their environment variables, because it may be used with an older
 //! image, which would reject a new flag.
 
+use std::sync::Arc;
+
+use ipnet::IpNet;
+
 use super::values::{go_bool, parse_addresses};
 use super::{Addresses, ProxyFlags};
 
@@ -29,6 +33,9 @@ pub struct Options {
     /// The namespaces whose pods may connect to OVN's databases, separated by commas (Weir only).
     #[arg(long, env = "WEIR_DATABASE_CLIENTS", default_value = "", value_name = "NAMESPACES")]
     pub database_clients: String,
+    /// The pod ranges of the plugin from which the cluster is switching, separated by commas (Weir only).
+    #[arg(long, env = "WEIR_PREVIOUS_POD_CIDRS", value_parser = parse_cidrs, default_value = "", value_name = "CIDRS")]
+    pub(crate) previous_pod_cidrs: Arc<[IpNet]>,
     /// Log filter, such as info,daemon::pod=debug, which overrides -v. Defaults to env WEIR_LOG (Weir only).
     #[arg(long, value_parser = parse_filter)]
     pub log_filter: Option<String>,
@@ -40,6 +47,11 @@ pub struct Options {
 /// An empty variable counts as false.
 fn parse_switch(text: &str) -> Result<bool, String> {
     if text.is_empty() { Ok(false) } else { go_bool(text) }
+}
+
+fn parse_cidrs(text: &str) -> Result<Arc<[IpNet]>, String> {
+    let parse = |entry: &str| entry.parse::<IpNet>().map_err(|_| format!("{entry:?} is not a CIDR"));
+    crds::spelling::entries(text).map(|entry| Ok(parse(entry)?.trunc())).collect()
 }
 
 fn parse_filter(text: &str) -> Result<String, String> {
@@ -58,7 +70,12 @@ mod tests {
             Options::parse_from(["x", "--enable-flow-records", "--cluster-dns=10.96.0.10, fd00::a,"]);
         assert!(options.enable_flow_records && !options.node_certificates);
         assert_eq!(options.cluster_dns.0.len(), 2);
-        for bad in ["--cluster-dns=coredns", "--log-format=xml", "--log-filter=a=loud"] {
+        for bad in [
+            "--cluster-dns=coredns",
+            "--previous-pod-cidrs=10.0.0.1",
+            "--log-format=xml",
+            "--log-filter=a=loud",
+        ] {
             assert!(Options::try_parse_from(["x", bad]).is_err(), "{bad}");
         }
     }

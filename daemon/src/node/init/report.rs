@@ -9,6 +9,7 @@ use super::ovn0::Join;
 use super::run::Initialiser;
 use super::{NodeStatus, OVN0, StepError};
 use crate::kube::{NodeView, annotate_node, set_network_unavailable};
+use crate::node::previous_plugin::has_switched;
 use crate::ovs::{Installed, View};
 
 /// The step that fails while another node has this node's system ID.
@@ -72,6 +73,10 @@ impl Initialiser {
             return Ok(());
         }
         let (Some(client), Some(node)) = (&self.inputs.client, self.own_node()) else { return Ok(()) };
+        if self.is_switching && !has_switched(&node) {
+            return Ok(());
+        }
+
         let (reason, message) = self.describe(&node, status);
         let state = if unavailable { "True" } else { "False" };
         let old = node.network_unavailable.as_ref();

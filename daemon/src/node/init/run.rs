@@ -49,6 +49,8 @@ pub struct Initialiser {
     pub(super) failing_since: Option<Instant>,
     /// What moves the tunnel NIC.
     pub(super) mover: Underlay,
+    /// The cluster is switching from another plugin, which reports on the nodes that it still serves.
+    pub(crate) is_switching: bool,
     lines: LogDedup,
 }
 
@@ -112,7 +114,11 @@ impl Initialiser {
         let reach = inputs.host.reachability().await?;
         let mover = super::bridge::mover(&inputs, status.subscribe());
         let lines = LogDedup::default();
-        Ok((Self { inputs, reach, network, status, failing_since: None, mover, lines }, networks, statuses))
+        Ok((
+            Self { inputs, reach, network, status, failing_since: None, mover, is_switching: false, lines },
+            networks,
+            statuses,
+        ))
     }
 
     /// Runs until cancelled.
