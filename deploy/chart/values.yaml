@@ -3,7 +3,7 @@
 image:
   repository: docker.io/weir/weir
   # Leave it empty if the repository already ends in a tag or digest.
-  tag: v0.3.0
+  tag: v0.4.0
   pullPolicy: IfNotPresent
   # Names of Secrets in the release's namespace. A gateway in another namespace needs copies of them there.
   pullSecrets: []
@@ -116,6 +116,9 @@ networking:
   # Leave pods' default interface to another plugin, and serve only the interfaces that Multus asks for.
   # podCIDR and joinCIDR must then lie outside that plugin's ranges.
   secondary: false
+  # The pod ranges of the plugin from which the cluster is switching; `weir migrate-cni` sets and clears them.
+  # Meanwhile, Weir serves new pods only on nodes with the label ovn.kubernetes.io/migrated=true.
+  previousPodCIDRs: []
 
 # Encrypt the tunnels between nodes. Needs the kernel datapath, and geneve or vxlan.
 ipsec:

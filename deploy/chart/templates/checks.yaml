@@ -41,6 +41,22 @@
     {{- fail "agent.cniChain does not work with networking.secondary: chain plugins in a NetworkAttachmentDefinition" }}
   {{- end }}
 {{- end }}
+{{- with include "weir.commaList" $net.previousPodCIDRs }}
+  {{- range splitList "," . }}
+    {{- if not (include "weir.network" .) }}
+      {{- fail (printf "networking.previousPodCIDRs: %q is not a CIDR" .) }}
+    {{- end }}
+  {{- end }}
+  {{- if include "weir.overlap" (list . (print (include "weir.podCIDR" $) "," (include "weir.joinCIDR" $))) }}
+    {{- fail "networking.previousPodCIDRs overlaps podCIDR or joinCIDR: both plugins run at once, so Weir needs other ranges" }}
+  {{- else if or $net.secondary (eq (include "weir.keyword" (or $net.mode "")) "underlay") }}
+    {{- fail "networking.previousPodCIDRs needs networking.mode=overlay and networking.secondary=false" }}
+  {{- else if $.Values.agent.kubeProxyReplacement }}
+    {{- fail "agent.kubeProxyReplacement does not work with networking.previousPodCIDRs: replace kube-proxy after the switch" }}
+  {{- else if include "weir.tenantNetworks" $ }}
+    {{- fail "tenantNetworks.enabled does not work with networking.previousPodCIDRs: the previous plugin would not isolate tenants" }}
+  {{- end }}
+{{- end }}
 {{- if include "weir.ipsec" . }}
   {{- if ne $datapath "system" }}
     {{- fail "ipsec.enabled needs networking.datapath=system: the tunnels of the userspace datapath bypass the kernel's IPsec" }}

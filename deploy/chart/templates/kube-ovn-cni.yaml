@@ -215,6 +215,9 @@ spec:
             {{- with .Values.ovn.clientNamespaces }}
             - {name: WEIR_DATABASE_CLIENTS, value: {{ include "weir.commaList" . | quote }}}
             {{- end }}
+            {{- with .Values.networking.previousPodCIDRs }}
+            - {name: WEIR_PREVIOUS_POD_CIDRS, value: {{ include "weir.commaList" . | quote }}}
+            {{- end }}
             {{- with .Values.agent.clusterDNS }}
             - {name: WEIR_CLUSTER_DNS, value: {{ include "weir.commaList" . | quote }}}
             {{- end }}

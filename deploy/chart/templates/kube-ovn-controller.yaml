@@ -245,6 +245,9 @@ spec:
             {{- with .Values.image.pullSecrets }}
             - {name: WEIR_IMAGE_PULL_SECRETS, value: {{ include "weir.commaList" . | quote }}}
             {{- end }}
+            {{- with .Values.networking.previousPodCIDRs }}
+            - {name: WEIR_PREVIOUS_POD_CIDRS, value: {{ include "weir.commaList" . | quote }}}
+            {{- end }}
             {{- with .Values.networking.mtu }}
             - {name: OVERLAY_MTU, value: "{{ . }}"}
             {{- end }}
