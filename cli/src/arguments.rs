@@ -7,8 +7,8 @@ use clap::{Parser, Subcommand};
 use crate::commands::passthrough::{Pass, PassNode};
 use crate::commands::recipient::Controller;
 use crate::commands::{
-    bundle, convert_metallb, database, diagnose, drops, explain, flows, install, manifests, migrate, perf,
-    status, tls, trace, ui, uninstall, upgrade, verify, watch,
+    bundle, convert_metallb, database, diagnose, drops, explain, flows, install, manifests, migrate,
+    migrate_cni, perf, status, tls, trace, ui, uninstall, upgrade, verify, watch,
 };
 
 /// Installs Weir and inspects a running cluster.
@@ -49,6 +49,8 @@ pub(crate) enum Command {
     Manifests(Box<manifests::Options>),
     /// Switch a running Kube-OVN to Weir; only reports unless --apply is given
     Migrate(migrate::Options),
+    /// Switch a running Flannel, Cilium or Calico to Weir; only reports unless --apply is given
+    MigrateCni(migrate_cni::Options),
     /// Print the Subnets and IPPools that replace MetalLB's pools
     ConvertMetallb(convert_metallb::Options),
     /// Finish an upgrade: wait for the databases, then restart Open vSwitch node by node

@@ -61,6 +61,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     match arguments.command {
         Command::Install(options) => commands::install::run(&cluster, &options),
         Command::Manifests(options) => commands::manifests::run(&cluster, &options),
+        Command::MigrateCni(options) => commands::migrate_cni::run(&cluster, &options),
         Command::Migrate(options) => commands::migrate::run(&cluster, &options),
         Command::ConvertMetallb(options) => commands::convert_metallb::run(&cluster, &options),
         Command::Upgrade(options) => commands::upgrade::run(&cluster, &options),

@@ -125,6 +125,13 @@ pub(crate) trait NodeExt {
     fn is_reachable(&self) -> bool;
     /// The condition `NetworkUnavailable`, if it is true.
     fn network_unavailable(&self) -> Option<&NodeCondition>;
+
+    /// Whether Weir's daemon was the last to write that condition.
+    fn has_daemons_condition(&self) -> bool {
+        let reason = self.condition("NetworkUnavailable").and_then(|condition| condition.reason.as_deref());
+        reason
+            .is_some_and(|reason| reason.starts_with("JoinSubnetGateway") || reason == "NodeNetworkNotReady")
+    }
 }
 
 impl NodeExt for Node {

@@ -20,6 +20,7 @@ pub(crate) mod explain;
 pub(crate) mod install;
 pub(crate) mod manifests;
 pub(crate) mod migrate;
+pub(crate) mod migrate_cni;
 pub(crate) mod passthrough;
 pub(crate) mod perf;
 pub(crate) mod plan;

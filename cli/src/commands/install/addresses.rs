@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::Findings;
 use super::found::{Found, cidrs};
+use super::values::previous_cidrs;
 use crate::cluster::service_links;
 use crate::util::json::field;
 
@@ -26,9 +27,10 @@ pub(super) fn choose(found: &Found, given: &Value, findings: &mut Findings) -> R
     taken.extend(of_nodes.iter().chain(&services).copied().chain(service_links::default_ranges()));
 
     // Beside another plugin, the cluster's pod CIDR is that plugin's.
-    let is_secondary = given["networking"]["secondary"] == true;
+    let previous = previous_cidrs(given);
     let mut of_cluster = found.pod_cidrs();
-    if is_secondary {
+    if given["networking"]["secondary"] == true || !previous.is_empty() {
+        taken.extend(previous);
         taken.append(&mut of_cluster);
     }
 

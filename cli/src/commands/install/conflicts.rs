@@ -30,6 +30,11 @@ pub(super) fn check(found: &Found, values: &Value, findings: &mut Findings) {
         other_plugins(found, values, findings);
         bundled_with_k3s(found, findings);
     }
+    check_surroundings(found, findings);
+}
+
+/// The checks that do not concern other network plugins.
+pub(crate) fn check_surroundings(found: &Found, findings: &mut Findings) {
     load_balancers(found, findings);
     nodes(found, findings);
     tenants(found, findings);
@@ -52,7 +57,7 @@ fn other_plugins(found: &Found, values: &Value, findings: &mut Findings) {
     };
     let mut report = |subject: String| {
         findings.problems.push(format!(
-            "{subject} belongs to another network plugin; {remedy}, or run Weir beside it with networking.secondary=true"
+            "{subject} belongs to another network plugin; {remedy}, switch with `weir migrate-cni`, or run Weir beside it with networking.secondary=true"
         ));
     };
 
@@ -71,6 +76,10 @@ fn other_plugins(found: &Found, values: &Value, findings: &mut Findings) {
         report(format!("the file {file} on {}", first_few(&nodes, 3)));
     }
 
+    policy_controllers(found, findings);
+}
+
+pub(crate) fn policy_controllers(found: &Found, findings: &mut Findings) {
     for controller in
         daemon_sets(found, |name| POLICY_CONTROLLERS.iter().any(|start| name.starts_with(start)))
     {
@@ -79,18 +88,19 @@ fn other_plugins(found: &Found, values: &Value, findings: &mut Findings) {
 }
 
 /// These run inside k3s, so only its arguments show them.
-fn bundled_with_k3s(found: &Found, findings: &mut Findings) {
-    let Some(arguments) = found.server_arguments().filter(|_| found.distribution == Distribution::K3s) else {
+pub(crate) fn bundled_with_k3s(found: &Found, findings: &mut Findings) {
+    if found.distribution != Distribution::K3s || found.server_arguments().is_none() {
         return;
-    };
+    }
 
     if found.server_option("--flannel-backend").last().is_none_or(|backend| backend != "none") {
         findings.problems.push("k3s runs Flannel; start its servers with --flannel-backend=none".into());
     }
 
-    const FLAG: &str = "--disable-network-policy";
-    if !arguments.iter().any(|it| it == FLAG) || found.server_option(FLAG).iter().any(|it| it == "false") {
-        findings.problems.push(format!("k3s runs its own policy controller; start its servers with {FLAG}"));
+    if found.has_policy_controller() {
+        findings.problems.push(
+            "k3s runs its own policy controller; start its servers with --disable-network-policy".into(),
+        );
     }
 }
 

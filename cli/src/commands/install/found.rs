@@ -1,4 +1,4 @@
-//! What the API server says about a cluster that has no network yet.
+//! What the API server says about a cluster, before Weir is installed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, MetaExt, NodeExt};
 use crate::util::json::{field, items};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Distribution {
+pub(crate) enum Distribution {
     K3s,
     Rke2,
     Talos,
@@ -24,7 +24,7 @@ pub(super) enum Distribution {
 }
 
 impl Distribution {
-    pub(super) fn of(nodes: &[Node]) -> Self {
+    pub(crate) fn of(nodes: &[Node]) -> Self {
         let mut systems = nodes.iter().filter_map(|node| node.status.as_ref()?.node_info.as_ref());
         let known = systems.find_map(|system| match &system.kubelet_version {
             version if version.contains("+k3s") => Some(Self::K3s),
@@ -47,29 +47,28 @@ impl fmt::Display for Distribution {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Found {
-    pub(super) distribution: Distribution,
+pub(crate) struct Found {
+    pub(crate) distribution: Distribution,
     /// The Linux nodes, by name.
-    pub(super) nodes: Vec<Node>,
+    pub(crate) nodes: Vec<Node>,
     /// Those of all namespaces.
-    pub(super) daemon_sets: Vec<Value>,
+    pub(crate) daemon_sets: Vec<Value>,
     /// The pods and the DNS Services of kube-system, and kube-proxy's ConfigMap.
-    pub(super) system: Vec<Value>,
+    pub(crate) system: Vec<Value>,
     /// Empty if the API server did not tell.
-    pub(super) service_cidrs: Vec<IpNet>,
+    pub(crate) service_cidrs: Vec<IpNet>,
     /// Whether Weir's namespace has NetworkPolicies.
-    pub(super) has_policies: bool,
+    pub(crate) has_policies: bool,
     /// By node.
-    pub(super) surveys: BTreeMap<String, Survey>,
+    pub(crate) surveys: BTreeMap<String, Survey>,
 }
 
 impl Found {
     /// Reads all but the surveys.
-    pub(super) fn read(cluster: &Cluster) -> Result<Self> {
+    pub(crate) fn read(cluster: &Cluster) -> Result<Self> {
         let nodes: Vec<Node> =
             cluster.list(&["--selector=kubernetes.io/os=linux"]).context("failed to list the nodes")?;
         let daemon_sets = cluster.export(&["daemonsets.apps", "--all-namespaces"])?;
-        refuse_existing(&daemon_sets)?;
 
         let in_system =
             |arguments: &[&str]| cluster.export(&[arguments, &["--namespace=kube-system"]].concat());
@@ -90,17 +89,31 @@ impl Found {
         Ok(found)
     }
 
-    pub(super) fn reachable_nodes(&self) -> impl Iterator<Item = &Node> {
+    pub(crate) fn refuse_existing(&self) -> Result<()> {
+        let Some(daemon) = self.daemon_sets.iter().find(|it| it["metadata"]["name"] == DAEMON.name) else {
+            return Ok(());
+        };
+        let namespace = field(daemon, "/metadata/namespace");
+
+        if field(daemon, "/metadata/annotations/kubernetes.io~1description").starts_with("Weir") {
+            bail!(
+                "Weir is already installed in namespace {namespace}; see `weir status`, and change it with `helm upgrade`"
+            );
+        }
+        bail!("Kube-OVN runs in namespace {namespace}; switch the cluster with `weir migrate`")
+    }
+
+    pub(crate) fn reachable_nodes(&self) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(|node| node.is_reachable())
     }
 
     /// The names of the nodes whose survey has a property.
-    pub(super) fn nodes_where(&self, holds: impl Fn(&Survey) -> bool) -> Vec<&str> {
+    pub(crate) fn nodes_where(&self, holds: impl Fn(&Survey) -> bool) -> Vec<&str> {
         self.surveys.iter().filter(|(_, survey)| holds(survey)).map(|(node, _)| node.as_str()).collect()
     }
 
     /// The arguments of a k3s or RKE2 server, with its configuration file. `None` if no server is a node.
-    pub(super) fn server_arguments(&self) -> Option<Vec<String>> {
+    pub(crate) fn server_arguments(&self) -> Option<Vec<String>> {
         let recorded = |node: &Node| {
             let text = ["k3s.io/node-args", "rke2.io/node-args"].map(|key| node.metadata.annotation(key));
             serde_json::from_str::<Vec<String>>(text.into_iter().flatten().next()?).ok()
@@ -109,14 +122,21 @@ impl Found {
     }
 
     /// The values of one of those arguments.
-    pub(super) fn server_option(&self, name: &str) -> Vec<String> {
+    pub(crate) fn server_option(&self, name: &str) -> Vec<String> {
         let arguments = self.server_arguments().unwrap_or_default();
         let pairs = arguments.windows(2).filter(|pair| pair[0] == name);
         pairs.flat_map(|pair| pair[1].split(',')).map(|value| value.trim().to_owned()).collect()
     }
 
+    /// Whether those arguments leave k3s's policy controller on.
+    pub(crate) fn has_policy_controller(&self) -> bool {
+        const FLAG: &str = "--disable-network-policy";
+        let is_given = self.server_arguments().unwrap_or_default().iter().any(|argument| argument == FLAG);
+        !is_given || self.server_option(FLAG).iter().any(|value| value == "false")
+    }
+
     /// The CIDRs in a flag of Kubernetes' own programs, where they run as pods.
-    pub(super) fn cidr_flag(&self, name: &str) -> Vec<IpNet> {
+    pub(crate) fn cidr_flag(&self, name: &str) -> Vec<IpNet> {
         let containers = self.system.iter().flat_map(|pod| items(&pod["spec"]["containers"]));
         let words = containers.flat_map(|it| items(&it["command"]).chain(items(&it["args"])));
         let value =
@@ -125,7 +145,7 @@ impl Found {
     }
 
     /// The CIDRs that kube-proxy and the controller manager take for the pods'; empty if they were given none.
-    pub(super) fn pod_cidrs(&self) -> Vec<IpNet> {
+    pub(crate) fn pod_cidrs(&self) -> Vec<IpNet> {
         let mut settings = self.system.iter().flat_map(|object| field(object, "/data/config.conf").lines());
         let of_proxy = settings.find_map(|line| line.strip_prefix("clusterCIDR:")).unwrap_or_default();
         let is_rancher = matches!(self.distribution, Distribution::K3s | Distribution::Rke2);
@@ -140,30 +160,16 @@ impl Found {
     }
 
     /// The ClusterIPs of the Services with the DNS label.
-    pub(super) fn dns_addresses(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn dns_addresses(&self) -> impl Iterator<Item = &str> {
         self.system.iter().flat_map(|service| items(&service["spec"]["clusterIPs"])).filter_map(Value::as_str)
     }
 }
 
 /// The CIDRs in a list, IPv4 first.
-pub(super) fn cidrs(text: &str) -> Vec<IpNet> {
+pub(crate) fn cidrs(text: &str) -> Vec<IpNet> {
     let mut all: Vec<IpNet> = text.split([',', ' ', '"', '\'']).flat_map(str::parse).collect();
     all.sort_by_key(|net| net.addr().is_ipv6());
     all
-}
-
-fn refuse_existing(daemon_sets: &[Value]) -> Result<()> {
-    let Some(daemon) = daemon_sets.iter().find(|it| it["metadata"]["name"] == DAEMON.name) else {
-        return Ok(());
-    };
-    let namespace = field(daemon, "/metadata/namespace");
-
-    if field(daemon, "/metadata/annotations/kubernetes.io~1description").starts_with("Weir") {
-        bail!(
-            "Weir is already installed in namespace {namespace}; see `weir status`, and change it with `helm upgrade`"
-        );
-    }
-    bail!("Kube-OVN runs in namespace {namespace}; switch the cluster with `weir migrate`")
 }
 
 /// Kubernetes before 1.33 has no ServiceCIDRs, but names its range when it refuses an address.
@@ -184,7 +190,7 @@ fn service_cidrs(cluster: &Cluster) -> Vec<IpNet> {
     ["192.0.2.1", "2001:db8::1"].into_iter().filter_map(range_beside).collect()
 }
 
-pub(super) fn named_range(refusal: &str) -> Option<IpNet> {
+pub(crate) fn named_range(refusal: &str) -> Option<IpNet> {
     let pattern = Regex::new(r"range of valid IPs is ([0-9a-f.:]+/\d+)").ok()?;
     pattern.captures(refusal)?[1].parse().ok()
 }

@@ -4,14 +4,14 @@
 //! two inputs. It then runs Helm, so that the result is an ordinary release.
 
 mod addresses;
-mod conflicts;
-mod found;
-mod helm;
-mod overrides;
-mod survey;
+pub(super) mod conflicts;
+pub(super) mod found;
+pub(super) mod helm;
+pub(super) mod overrides;
+pub(super) mod survey;
 #[cfg(test)]
-mod tests;
-mod values;
+pub(super) mod tests;
+pub(super) mod values;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -53,10 +53,10 @@ pub(crate) struct Options {
 
 /// What the user should know before installing.
 #[derive(Debug, Default)]
-struct Findings {
+pub(crate) struct Findings {
     /// These need `--force`.
-    problems: Vec<String>,
-    warnings: Vec<String>,
+    pub(crate) problems: Vec<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
 pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
@@ -65,6 +65,7 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
     let helm = if options.dry_run { None } else { Some(Helm::find(&options.helm)?) };
 
     let mut found = Found::read(cluster)?;
+    found.refuse_existing()?;
     eprintln!("Checking {} node(s) of this {} cluster", found.reachable_nodes().count(), found.distribution);
     found.surveys = survey::run(cluster, &found, &given, timeout)?;
 
@@ -102,7 +103,7 @@ fn report(findings: &Findings, force: bool) -> Result<()> {
 }
 
 /// Refuses what Helm would refuse, before anything is changed.
-fn check_values(values: &Value, namespace: &str) -> Result<()> {
+pub(super) fn check_values(values: &Value, namespace: &str) -> Result<()> {
     // Only Helm renders these two.
     let mut renderable = values.clone();
     json_patch::merge(
@@ -123,7 +124,7 @@ fn document(choice: &Choice) -> Result<String> {
     Ok(text + &crate::yaml::to_string(&choice.values)?)
 }
 
-fn prepare(cluster: &Cluster, choice: &Choice) -> Result<()> {
+pub(super) fn prepare(cluster: &Cluster, choice: &Choice) -> Result<()> {
     let namespace = cluster.namespace();
     if cluster.find::<Namespace>("", namespace)?.is_none() {
         let metadata =

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::manifests;
 
 #[derive(Debug, clap::Args)]
-pub(super) struct Overrides {
+pub(crate) struct Overrides {
     /// Image of all pods [default: the chart's]
     #[arg(long, value_name = "NAME")]
     image: Option<String>,
@@ -23,7 +23,7 @@ pub(super) struct Overrides {
 
 impl Overrides {
     /// The files, overridden by the flags.
-    pub(super) fn values(&self) -> Result<Value> {
+    pub(crate) fn values(&self) -> Result<Value> {
         let mut values = json!({});
         for file in &self.values {
             let context = || format!("failed to read --values {}", file.display());

@@ -22,14 +22,14 @@ const SCRIPT: &str = include_str!("survey.sh");
 
 /// What `survey.sh` has printed on one node.
 #[derive(Debug, Default)]
-pub(super) struct Survey(pub(super) String);
+pub(crate) struct Survey(pub(crate) String);
 
 impl Survey {
-    pub(super) fn all<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
+    pub(crate) fn all<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
         self.0.lines().filter_map(move |line| line.strip_prefix(key)?.strip_prefix(' '))
     }
 
-    pub(super) fn has(&self, key: &str, value: &str) -> bool {
+    pub(crate) fn has(&self, key: &str, value: &str) -> bool {
         self.all(key).any(|found| found == value)
     }
 
@@ -39,7 +39,7 @@ impl Survey {
 }
 
 /// The surveys by node. `given` has the user's chart values.
-pub(super) fn run(
+pub(crate) fn run(
     cluster: &Cluster,
     found: &Found,
     given: &Value,
@@ -75,6 +75,7 @@ fn pod(node: &Node, values: &Value) -> Value {
     let env = json!([
         {"name": "RUNTIME", "value": system.map(|it| &it.container_runtime_version)},
         {"name": "POD_UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}},
+        {"name": "NODE_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.hostIP"}}},
         {"name": "ASK_API", "value": if needs_proxy { "true" } else { "" }},
     ]);
 

@@ -4,6 +4,7 @@
 #
 #   RUNTIME     the Node's containerRuntimeVersion
 #   POD_UID     the pod's UID
+#   NODE_IP     the node's address
 #   ASK_API     not empty: try to connect to the Service kubernetes
 exec >/dev/termination-log 2>/dev/null
 root=/proc/1/root
@@ -49,6 +50,21 @@ echo "cniBin ${bin:-/opt/cni/bin}"
 echo "cniConf ${conf:=/etc/cni/net.d}"
 for file in "$root$conf"/*.conf "$root$conf"/*.conflist "$root$conf"/*.json; do
     if [ -f "$file" ] && ! grep -q '"type": *"loopback"' "$file"; then echo "cni-file $conf/${file##*/}"; fi
+done
+
+# For `weir migrate-cni`: the configuration that the runtime uses, and the present plugin's ranges and links.
+first=$(grep -L '"type": *"loopback"' "$root$conf"/*.conf "$root$conf"/*.conflist "$root$conf"/*.json | LC_ALL=C sort | head -n 1)
+grep -oE '"(name|type)" *: *"[^"]*"' "$first" | sed -E 's/"(.*)" *: *"(.*)"/cni-\1 \2/' | head -n 15
+sed 's/=/ /' "$root/run/flannel/subnet.env"
+ip -o -d link | sed -n 's/.* dstport \([0-9]*\) .*/tunnel-port \1/p' | sort -u
+{
+    sed -n 's/^FLANNEL_MTU=//p' "$root/run/flannel/subnet.env"
+    ip route show dev cilium_host | sed -n 's/.* mtu \([0-9]*\).*/\1/p'
+    cat /sys/class/net/cilium_host/mtu "$root/var/lib/calico/mtu"
+} | awk 'NR == 1 { print "pod-mtu", $1 }'
+ip -o address show to "$NODE_IP" | awk 'NR == 1 { print "node-link", $2 }'
+for link in $(ip -o address show scope global | awk '{ print $2 }' | uniq | head -n 10); do
+    echo "mtu-of-$link $(cat "/sys/class/net/$link/mtu")"
 done
 
 # The pod has a volume in memory, which the kubelet has mounted below its directory.

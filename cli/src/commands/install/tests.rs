@@ -13,7 +13,7 @@ const HEALTHY: &str = "feature openvswitch\nfeature geneve\nfeature tun\nfeature
     nameserver 10.96.0.10\ndomain cluster.local\nnetwork 192.0.2.11/24\n";
 
 /// `count` nodes, of which the first `servers` run the control plane.
-fn cluster(count: usize, servers: usize, changes: &Value) -> Found {
+pub(crate) fn cluster(count: usize, servers: usize, changes: &Value) -> Found {
     let node = |number: usize| {
         let mut node = json!({
             "metadata": {"name": format!("n{number}"), "labels": {}},
@@ -40,7 +40,7 @@ fn cluster(count: usize, servers: usize, changes: &Value) -> Found {
     }
 }
 
-fn k3s(arguments: &[&str]) -> Found {
+pub(crate) fn k3s(arguments: &[&str]) -> Found {
     let arguments = json!([&["server"], arguments].concat()).to_string();
     let status = json!({"nodeInfo": {"kubeletVersion": "v1.35.1+k3s1"}});
     cluster(2, 1, &json!({"metadata": {"annotations": {"k3s.io/node-args": arguments}}, "status": status}))

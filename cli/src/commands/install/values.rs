@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use anyhow::{Context, Result, ensure};
+use ipnet::IpNet;
 use k8s_openapi::api::core::v1::Node;
 use serde_json::{Value, json};
 
-use super::found::{Distribution, Found};
+use super::found::{Distribution, Found, cidrs};
 use super::{Findings, addresses};
 use crate::cluster::MetaExt;
 use crate::util::json::{field, items};
@@ -15,15 +16,15 @@ use crate::util::output::first_few;
 
 const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 
-pub(super) struct Choice {
-    pub(super) values: Value,
+pub(crate) struct Choice {
+    pub(crate) values: Value,
     /// The label of the database nodes, as `KEY=VALUE`.
-    pub(super) label: String,
+    pub(crate) label: String,
     /// The database nodes that lack it.
-    pub(super) unlabelled: Vec<String>,
+    pub(crate) unlabelled: Vec<String>,
 }
 
-pub(super) fn choose(found: &Found, given: Value, findings: &mut Findings) -> Result<Choice> {
+pub(crate) fn choose(found: &Found, given: Value, findings: &mut Findings) -> Result<Choice> {
     let mut effective = crate::manifests::defaults()?;
     json_patch::merge(&mut effective, &given);
 
@@ -59,7 +60,12 @@ pub(super) fn choose(found: &Found, given: Value, findings: &mut Findings) -> Re
     Ok(Choice { values, label: format!("{key}={value}"), unlabelled: unlabelled.collect() })
 }
 
-fn internal_ips(node: &Node) -> impl Iterator<Item = IpAddr> {
+/// The ranges in `networking.previousPodCIDRs`.
+pub(crate) fn previous_cidrs(values: &Value) -> Vec<IpNet> {
+    items(&values["networking"]["previousPodCIDRs"]).filter_map(Value::as_str).flat_map(cidrs).collect()
+}
+
+pub(crate) fn internal_ips(node: &Node) -> impl Iterator<Item = IpAddr> {
     let addresses = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
     addresses.filter(|address| address.type_ == "InternalIP").flat_map(|address| address.address.parse())
 }

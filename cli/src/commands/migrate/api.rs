@@ -9,14 +9,14 @@ use super::object::{is_workload, items, kind, name};
 use crate::cluster::wait::{Progress, Wait};
 use crate::cluster::{Cluster, Container};
 
-pub(super) struct Api<'a> {
-    pub(super) cluster: &'a Cluster,
+pub(crate) struct Api<'a> {
+    pub(crate) cluster: &'a Cluster,
     /// The limit of each wait.
-    pub(super) timeout: Duration,
+    pub(crate) timeout: Duration,
 }
 
 impl Api<'_> {
-    pub(super) fn run(&self, arguments: &[&str]) -> Result<Vec<u8>> {
+    pub(crate) fn run(&self, arguments: &[&str]) -> Result<Vec<u8>> {
         self.cluster.pipe(arguments, &[])
     }
 
@@ -41,7 +41,7 @@ impl Api<'_> {
         ])
     }
 
-    pub(super) fn exec(&self, pod: &str, container: &'static str, program: &[&str]) -> Result<Vec<u8>> {
+    pub(crate) fn exec(&self, pod: &str, container: &'static str, program: &[&str]) -> Result<Vec<u8>> {
         let container = Container { pod: pod.to_owned(), container };
         self.cluster.run_in(&container, program, &[]).with_context(|| format!("in pod {pod}"))
     }
@@ -61,7 +61,7 @@ impl Api<'_> {
 
     /// Applies as Helm's field manager. A later `helm upgrade` then meets no conflicts, and applying an
     /// object's earlier version removes the fields that were added since.
-    pub(super) fn apply(&self, objects: &[Value]) -> Result<()> {
+    pub(crate) fn apply(&self, objects: &[Value]) -> Result<()> {
         self.write(&APPLY, objects)
     }
 
@@ -74,7 +74,7 @@ impl Api<'_> {
         self.delete_and_wait(&["--cascade=orphan", kind(workload), name(workload)])
     }
 
-    pub(super) fn delete_and_wait(&self, arguments: &[&str]) -> Result<()> {
+    pub(crate) fn delete_and_wait(&self, arguments: &[&str]) -> Result<()> {
         let timeout = format!("--timeout={}s", self.timeout.as_secs());
         self.run(&[&["delete", "--ignore-not-found", &timeout], arguments].concat()).map(drop)
     }
@@ -91,7 +91,7 @@ impl Api<'_> {
     }
 
     /// Polls until done. Errors are retried too, since the API server may be briefly unreachable.
-    pub(super) fn wait<T>(&self, what: &str, check: impl FnMut() -> Result<Progress<T>>) -> Result<T> {
+    pub(crate) fn wait<T>(&self, what: &str, check: impl FnMut() -> Result<Progress<T>>) -> Result<T> {
         let missing = match Wait::new(self.timeout).poll(check, |it| matches!(it, Ok(Progress::Done(_)))) {
             Ok(Progress::Done(found)) => return Ok(found),
             Ok(Progress::Pending { reason, .. }) => reason,

@@ -3,7 +3,7 @@
 //! [`installation`] takes a snapshot of the cluster. [`checks`], [`values`], [`plan`] and [`steps`] decide
 //! from it without further access, and [`switch`] carries the plan out.
 
-mod api;
+pub(super) mod api;
 mod backup;
 mod chain;
 mod checks;

@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use super::workloads::Installation;
 use super::{Failures, is_reachable};
 use crate::cluster::wait::{self, Progress};
-use crate::cluster::{Connection, PodExt, unless_gone};
+use crate::cluster::{Connection, NodeExt, PodExt, unless_gone};
 use crate::util::output::say;
 
 /// The `app` label of the cleanup pods.
@@ -196,12 +196,7 @@ pub(super) async fn remove_metadata(connection: &Connection<'_>) -> Result<()> {
     let (api, params) = (connection.all::<Node>(), PatchParams::default());
     for (name, node) in connection.nodes().await? {
         let failed = || format!("failed to update node {name}");
-        let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
-        if conditions.any(|one| {
-            one.reason.as_ref().is_some_and(|reason| {
-                reason.starts_with("JoinSubnetGateway") || reason == "NodeNetworkNotReady"
-            })
-        }) {
+        if node.has_daemons_condition() {
             let patch =
                 json!({"status": {"conditions": [{"type": "NetworkUnavailable", "$patch": "delete"}]}});
             unless_gone(api.patch_status(&name, &params, &Patch::Strategic(patch)).await)
