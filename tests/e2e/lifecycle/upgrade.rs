@@ -42,7 +42,7 @@ pub(crate) fn bare_lab(name: &str) -> Result<Lab> {
 }
 
 /// Runs `weir` and returns its output, which is also printed.
-fn weir(cluster: &Cluster, line: &str) -> Result<String> {
+pub(crate) fn weir(cluster: &Cluster, line: &str) -> Result<String> {
     let output = api::kubectl(&cluster.lab, ["ko"].into_iter().chain(line.split(' ')));
     output.inspect(|output| say(format!("$ weir {line}\n{output}")))
 }

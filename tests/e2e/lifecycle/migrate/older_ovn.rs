@@ -65,16 +65,19 @@ fn plug_old_pod(cluster: &Cluster, node: &Node) -> Result<()> {
     cluster.in_switch(node, &["sh", "-ec", plug]).map(drop)
 }
 
-/// Starts a pod on the first node.
-fn new_pod_reaches_the_old_one(cluster: &Cluster, namespace: &str) -> Result<()> {
+/// Starts a pod on the first node, which must reach a pod on each node.
+fn new_pod_reaches_both_nodes(cluster: &Cluster, namespace: &str) -> Result<()> {
     // A rollback leaves nothing that could remove the pod's network.
     let namespace = ManuallyDrop::new(Namespace::create(cluster, namespace)?);
-    namespace.apply(&[shell_pod(&namespace, "new", "n1", &json!({}))])?;
-    let pod = probe::pod_view(&namespace.wait_ready(1, PATIENCE)?[0]);
+    namespace.apply(&["new", "neighbor"].map(|name| shell_pod(&namespace, name, "n1", &json!({}))))?;
+    let pods: Vec<_> = namespace.wait_ready(2, PATIENCE)?.iter().map(probe::pod_view).collect();
 
-    eventually("the old pod to answer", || {
-        probe::ping(&cluster.lab, &pod.source(), OLD_POD_IP.parse()?).map(drop)
-    })
+    for address in [OLD_POD_IP.parse()?, pods[1].address(true)?] {
+        eventually(&format!("{address} to answer"), || {
+            probe::ping(&cluster.lab, &pods[0].source(), address)
+        })?;
+    }
+    Ok(())
 }
 
 #[test]
@@ -87,7 +90,7 @@ fn a_new_pod_reaches_a_node_that_is_not_switched() -> Result<()> {
         plug_old_pod(cluster, &last_node)?;
 
         test.interrupt_after(&APPLY, "(2 of 2)", Duration::ZERO)?;
-        new_pod_reaches_the_old_one(cluster, "midway")?;
+        new_pod_reaches_both_nodes(cluster, "midway")?;
         ensure!(cluster.in_switch(&last_node, &version)? == old, "the last node is already switched");
 
         test.weir(&["--rollback"])?;
@@ -96,6 +99,6 @@ fn a_new_pod_reaches_a_node_that_is_not_switched() -> Result<()> {
         test.interrupt(&APPLY, "Starting Weir's ovn-central")?;
         test.weir(&APPLY)?;
         ensure!(cluster.in_central(&version)? != old, "ovn-central still runs {old}");
-        new_pod_reaches_the_old_one(cluster, "after")
+        new_pod_reaches_both_nodes(cluster, "after")
     })
 }
