@@ -16,7 +16,7 @@ TEST_PROGRAMS := --workspace --bins --profile test
 # What `make e2e` runs: modules, MODULE::PREFIX, or @PART of tests/e2e/plan.txt.
 E2E_FILES ?= @test @ci
 # The parts of `make test-extended`. Each is a target test-PART.
-PARTS ?= features combined faults ipv4 ipv6 start kind k3s rke2 ha nodes overload upgrade migrate platforms versions package kernel datapath traffic ipvs ipsec wireguard evpn kubeadm cilium ovn secondary kubevirt egress racks interconnection storage dpdk sriov
+PARTS ?= features combined faults ipv4 ipv6 start kind k3s rke2 ha nodes overload upgrade migrate plugins platforms versions package kernel datapath traffic ipvs ipsec wireguard evpn kubeadm cilium ovn secondary kubevirt egress racks interconnection storage dpdk sriov
 # The default SUITEs are those of docs/reference/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol services affinity networking cyclonus1 cyclonus2 anp cnp
 # The daemon tests that depend on the datapath, for `make test-kernel`.
@@ -38,7 +38,7 @@ HAS_DEBIAN_MIRROR = $(shell apt-get indextargets 'Origin: Debian' 'Label: Debian
 OVN_FILES = $(if $(or $(findstring /,$(OVN)),$(if $(PLATFORM),,$(HAS_DEBIAN_MIRROR))),scripts/ovn.sh '$(OVN)',true)
 build_args = $(foreach name,$(1),$(if $($(name)),--build-arg '$(name)=$($(name))'))
 DISTRIBUTIONS := test-start test-kind test-k3s test-rke2
-LIFECYCLE := test-ha test-nodes test-overload test-upgrade test-migrate test-platforms test-versions test-package test-secondary test-kubevirt test-egress test-racks test-interconnection test-storage test-dpdk
+LIFECYCLE := test-ha test-nodes test-overload test-upgrade test-migrate test-plugins test-platforms test-versions test-package test-secondary test-kubevirt test-egress test-racks test-interconnection test-storage test-dpdk
 # Scripts that are older than the check.
 BEFORE_SHELLCHECK := cli/tests/fake-kubectl.sh cni/build-arm64.sh deploy/scripts/bridges.sh deploy/scripts/flows.sh \
   deploy/scripts/start-ovn-central.sh deploy/scripts/start-ovs-ovn.sh scripts/bench-ovsdb.sh scripts/fuzz.sh tests/lab/guest-init.sh

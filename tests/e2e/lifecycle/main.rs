@@ -17,6 +17,7 @@ mod overload;
 mod ovn;
 mod package;
 mod platforms;
+mod plugins;
 mod racks;
 mod secondary;
 mod soak;

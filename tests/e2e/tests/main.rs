@@ -46,6 +46,7 @@ mod open_connections;
 mod orders;
 mod outage;
 mod policies;
+mod previous_plugin;
 mod probes;
 mod provider;
 mod restart;

@@ -20,7 +20,7 @@ use serde_json::json;
 const NIC: usize = 1500;
 /// The bridge that has the tunnel's NIC (userspace datapath).
 const BRIDGE: &str = "br-phy";
-/// The daemon's record of the tunnel NIC (docs/operations/nodes.md).
+/// The daemon's record of the tunnel NIC (see `daemon::node::underlay`).
 const RECORD: &str = "weir-tunnel-nic";
 /// IPv6 is disabled on a NIC whose addresses moved to its bridge (docs/operations/nodes.md).
 const IPV6_ON: &str = "sysctl -qw net.ipv6.conf.eth1.disable_ipv6=0";

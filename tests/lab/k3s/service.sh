@@ -34,5 +34,6 @@ imageGCHighThresholdPercent: 100
 evictionHard: {imagefs.available: 1%, nodefs.available: 1%}
 END
 
+echo $$ >/run/k3s.pid
 # shellcheck disable=SC2046 # Several arguments.
 exec k3s $(cat "${0%/*}/arguments")

@@ -44,13 +44,18 @@ pub fn archive(cache: &Cache) -> Result<PathBuf> {
 
 /// Chains Cilium after Weir. The guests must have [`archive`].
 pub fn install(lab: &Lab) -> Result<()> {
-    ensure!(kernel::is_used(lab), "Cilium needs a lab on the kernel datapath");
     api::apply(lab, include_str!("../cilium/chain.yaml"))?;
+    install_with(lab, &[&format!("--values={}", file("chained.yaml").display())])
+}
+
+/// Installs or upgrades Cilium with these further arguments of Helm. By default it is the only network plugin.
+pub fn install_with(lab: &Lab, arguments: &[&str]) -> Result<()> {
+    ensure!(kernel::is_used(lab), "Cilium needs a lab on the kernel datapath");
     let chart = go_source::download(&lab.cache, MODULE)?.join("install/kubernetes/cilium");
     let api_server = lab.plan.primary(Net::Management, HOST_CONTROL);
     let mut helm = install::helm_command(lab)?;
     helm.args(["upgrade", "--install", "cilium"]).arg(chart).arg("--values").arg(file("values.yaml"));
-    helm.arg(format!("--set=k8sServiceHost={api_server},k8sServicePort={API_PORT}"));
+    helm.args(arguments).arg(format!("--set=k8sServiceHost={api_server},k8sServicePort={API_PORT}"));
     check(helm.arg(format!("--set=image.override={IMAGE},operator.image.override={IMAGE}")))?;
     install::wait_rollout(lab, "daemonset", "cilium")
 }

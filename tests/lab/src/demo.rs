@@ -87,6 +87,11 @@ pub fn prepare_bare(name: &str, nodes: u8, family: Family, binaries: Binaries) -
     boot(Datapath::default(), name, nodes, family, binaries, Mode::default())
 }
 
+/// Like [`prepare_bare`], with nodes that have their own kernel.
+pub fn prepare_bare_guests(name: &str, nodes: u8, family: Family) -> Result<Lab> {
+    boot(Datapath::Kernel, name, nodes, family, Binaries::Build, Mode::default())
+}
+
 pub(crate) fn boot(
     datapath: Datapath,
     name: &str,

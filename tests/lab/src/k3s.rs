@@ -12,13 +12,15 @@ use crate::plan::{API_PORT, Net};
 use crate::progress::{Look, step, wait_for};
 use crate::run::{check, command};
 use crate::state::{Lab, Node};
-use crate::{go_source, host, images, life, node, source_folder};
+use crate::{api, flannel, go_source, host, images, life, node, source_folder};
 
 const MODULE: &str = "github.com/k3s-io/k3s@v1.35.1-0.20260211145931-c5b158798933";
 const VERSION: &str = "v1.35.1+k3s1";
 /// The names under which k3s asks for the lab's images.
 const PAUSE: &str = "docker.io/rancher/mirrored-pause:3.6";
 const COREDNS: &str = "docker.io/rancher/mirrored-coredns-coredns:1.14.1";
+/// In a node's folder, the arguments of k3s.
+const ARGUMENTS: &str = "etc/arguments";
 const SERVER_FOLDER: &str = "/var/lib/rancher/k3s/server";
 
 fn programs(cache: &Cache) -> Result<PathBuf> {
@@ -41,7 +43,10 @@ pub fn up(name: &str, flags: &str) -> Result<Lab> {
 
     let start = |node: &Node, arguments: String| {
         host::add_programs(&lab, node, &[&programs.join("k3s"), &programs.join("containerd-shim-runc-v2")])?;
-        fs::write(lab.node_dir(node).join("etc/arguments"), arguments)?;
+        if !flags.contains("--flannel-backend=none") {
+            add_cni_plugins(&lab, node)?;
+        }
+        fs::write(lab.node_dir(node).join(ARGUMENTS), arguments)?;
         node::start(&lab, node)?;
         step(&format!("k3s on {}", node.name), || import_images(&lab, node))
     };
@@ -54,6 +59,25 @@ pub fn up(name: &str, flags: &str) -> Result<Lab> {
     use_server(&lab, &server, &url)?;
     [server, agent].iter().try_for_each(|node| life::wait_registered(&lab, node))?;
     Ok(lab)
+}
+
+/// Restarts k3s on a node with further flags, as its service would. The pods keep running.
+pub fn restart(lab: &Lab, node: &Node, flags: &str) -> Result<()> {
+    let file = lab.node_dir(node).join(ARGUMENTS);
+    fs::write(&file, format!("{} {flags}", fs::read_to_string(&file)?))?;
+
+    let stop = "pid=$(cat /run/k3s.pid); kill $pid; while [ -e /proc/$pid ]; do sleep 0.2; done";
+    node::exec(lab, node, ["sh", "-ec", stop])?;
+    wait_for("k3s's kubelet", Duration::from_secs(180), || {
+        api::get_text(lab, &format!("/api/v1/nodes/{}/proxy/healthz", node.name)).map(|_| Look::Ready(()))
+    })
+}
+
+/// The plugins in k3s's own archive.
+fn add_cni_plugins(lab: &Lab, node: &Node) -> Result<()> {
+    let mut plugins = flannel::standard_plugins(&lab.cache)?;
+    plugins.push(flannel::plugin(&lab.cache)?);
+    plugins.iter().try_for_each(|plugin| host::add_programs(lab, node, &[plugin]))
 }
 
 fn read(lab: &Lab, node: &Node, path: &str) -> Result<String> {

@@ -27,6 +27,7 @@ mod discovery;
 mod docker_archive;
 pub mod dpdk;
 pub mod earlier;
+pub mod flannel;
 mod go_source;
 pub mod guest;
 mod host;

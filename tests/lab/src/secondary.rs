@@ -83,14 +83,20 @@ pub fn install_plugins(lab: &Lab, names: &[&str]) -> Result<()> {
     Ok(())
 }
 
+/// Puts the plugin `loopback`, which containerd needs, on every node of a lab without Weir.
+pub fn install_loopback(lab: &Lab) -> Result<()> {
+    let loopback = programs::ensure(&lab.cache)?.cni.join("loopback");
+    lab.nodes()?.iter().try_for_each(|node| install_plugin(lab, node, &loopback))
+}
+
 /// Gives a lab without Weir a primary network of `bridge` and `host-local`: 10.244.N.0/24 on node N, with routes
 /// between the nodes.
 pub fn install_bridge_network(lab: &Lab) -> Result<()> {
     install_plugins(lab, &["bridge", "host-local"])?;
-    let (nodes, loopback) = (lab.nodes()?, programs::ensure(&lab.cache)?.cni.join("loopback"));
+    install_loopback(lab)?;
+    let nodes = lab.nodes()?;
     let cidr = |node: &Node| format!("10.244.{}.0/24", node.number);
     for node in &nodes {
-        install_plugin(lab, node, &loopback)?;
         let ipam = json!({"type": "host-local", "subnet": cidr(node)});
         let config = json!({
             "cniVersion": "0.3.1", "name": "primary", "type": "bridge",
@@ -108,7 +114,7 @@ pub fn install_bridge_network(lab: &Lab) -> Result<()> {
     Ok(())
 }
 
-fn install_plugin(lab: &Lab, node: &Node, program: &Path) -> Result<()> {
+pub(crate) fn install_plugin(lab: &Lab, node: &Node, program: &Path) -> Result<()> {
     let name = program.file_name().unwrap_or_default().display();
     replace(lab, node, &format!("opt/cni/bin/{name}"), &fs::read(program)?, 0o755)
 }

@@ -1,5 +1,5 @@
 //! Measures any controller with Kube-OVN's flags and API on a real API server and OVN, in alternation with a
-//! null writer. See `docs/reference/performance.md`.
+//! null writer. See `tests/bench/README.md`.
 
 mod api;
 mod audit;

@@ -43,7 +43,7 @@ fn run(cluster: &Cluster, script: &str, printed: Option<&str>) -> Result<()> {
 }
 
 /// Gives the lab's shell the Helm that a user would have.
-fn add_helm(lab: &lab::state::Lab) -> Result<()> {
+pub(crate) fn add_helm(lab: &lab::state::Lab) -> Result<()> {
     let link = lab.path("bin/helm");
     lab::cache::remove(&link)?;
     Ok(std::os::unix::fs::symlink(lab::programs::helm(&lab.cache)?, link)?)
