@@ -105,6 +105,7 @@ fn options(view: &dyn View, nic: &Nic<'_>) -> Column {
 pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) -> Facts {
     let mut facts = Facts::default();
     let Some(pod) = view.pod(namespace, name).filter(|pod| pod.wants_network) else { return facts };
+    let pod = previous_plugin::without_allocated(view, namespace, name, pod);
     let object = ObjectRef::namespaced(Kind::Pod, namespace.clone(), name.clone());
     let interfaces = if pod.networks { view.interfaces(namespace, name) } else { None };
     previous_plugin::join(view, &pod, &mut facts);

@@ -5,13 +5,16 @@
 //!
 //! The pod also has an unused port, since the kubelet may give it a new sandbox once its node has switched.
 
-use crds::net::Family;
+use std::sync::Arc;
+
+use crds::net::{DualIps, Family};
+use crds::{keys, names};
 
 use super::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, ObjectRef, PREVIOUS_SET, Table};
 use crate::model::config::Config;
-use crate::model::projected::{Allocation, PodView};
+use crate::model::projected::{Allocation, AllocationStatus, PodView};
 
 /// The external ID that marks these address sets and router policies. Its value is the node's name.
 pub(crate) const MARK: &str = "weir-previous-pods";
@@ -35,6 +38,25 @@ pub(super) fn route(config: &Config, node: &str, join: &Allocation, facts: &mut 
         let matching = format!("{}.dst == ${}", rows::ip_field(&next_hop), set.key);
         rows::policy(facts, &config.cluster_router, rows::TO_NODE, &matching, Some(next_hop), &ids);
     }
+}
+
+/// Clears the previous addresses of a pod that has them from Weir, since a custom VPC may use the same range.
+pub(super) fn without_allocated(
+    view: &dyn View,
+    namespace: &str,
+    name: &str,
+    pod: Arc<PodView>,
+) -> Arc<PodView> {
+    if pod.previous_ips.is_empty() {
+        return pod;
+    }
+
+    let owner = pod.machine(view.config()).map_or(name, |machine| machine);
+    let port = names::pod_port(owner, namespace, keys::DEFAULT_PROVIDER);
+    let AllocationStatus::Held(allocation) = view.lease(&port) else { return pod };
+
+    let is_allocated = pod.previous_ips.iter().all(|ip| allocation.ips().any(|own| own == ip));
+    if is_allocated { Arc::new(PodView { previous_ips: DualIps::default(), ..(*pod).clone() }) } else { pod }
 }
 
 /// Adds a pod's previous addresses to the sets of its node.

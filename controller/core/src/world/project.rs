@@ -89,8 +89,8 @@ pub(crate) fn pod(pod: &Pod, unix_s: i64, keep_vm_ip: bool) -> PodView {
 pub(crate) fn previous_ips(pod: &Pod, ranges: &[IpNet]) -> DualIps {
     let is_previous = |ip: IpAddr| ranges.iter().any(|range| range.contains(&ip));
     DualIps {
-        v4: pod.reported_ips.v4.filter(|ip| is_previous((*ip).into())),
-        v6: pod.reported_ips.v6.filter(|ip| is_previous((*ip).into())),
+        v4: pod.ipv4.filter(|ip| is_previous((*ip).into())),
+        v6: pod.ipv6.filter(|ip| is_previous((*ip).into())),
     }
 }
 

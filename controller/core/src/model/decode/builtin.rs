@@ -22,7 +22,8 @@ impl Decoder {
         Ok(Pod {
             meta,
             agent_image,
-            reported_ips: status.ips(),
+            ipv4: status.ip(),
+            ipv6: status.ip(),
             probed: spec.is_probed(),
             ready: generated && raw.status::<WireNodeStatus>()?.is_ready(),
             named_ports: super::share_small(&mut self.ports, &ports, ports.iter().map(|it| it.name.len())),

@@ -1,8 +1,8 @@
 //! The JSON shapes that the decoder reads.
 
 use std::collections::BTreeMap;
+use std::str::FromStr;
 
-use crds::net::DualIps;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
@@ -120,12 +120,9 @@ struct WirePodIp {
 }
 
 impl WirePodStatus {
-    pub(super) fn ips(&self) -> DualIps {
-        let texts = || self.pod_ips.iter().flatten().filter_map(|entry| entry.ip.as_deref());
-        DualIps {
-            v4: texts().find_map(|text| text.parse().ok()),
-            v6: texts().find_map(|text| text.parse().ok()),
-        }
+    /// The pod's address of one family.
+    pub(super) fn ip<Address: FromStr>(&self) -> Option<Address> {
+        self.pod_ips.iter().flatten().find_map(|entry| entry.ip.as_deref()?.parse().ok())
     }
 }
 

@@ -158,9 +158,10 @@ pub(crate) struct Pod {
     pub(crate) probed: bool,
     /// The image of a generated pod that runs nothing but the gateway agent.
     pub(crate) agent_image: Option<Arc<str>>,
-    /// `status.podIPs`.
-    #[serde(skip)]
-    pub(crate) reported_ips: crds::net::DualIps,
+    /// The IPv4 address in `status.podIPs`.
+    pub(crate) ipv4: Option<std::net::Ipv4Addr>,
+    /// The IPv6 address in `status.podIPs`.
+    pub(crate) ipv6: Option<std::net::Ipv6Addr>,
 }
 
 /// A node.

@@ -229,6 +229,14 @@ fn an_invalid_ip_block_allows_nothing() {
 fn a_pod_of_the_previous_plugin_is_a_peer_and_is_routed_to_its_node() {
     let mut bench = with_pods();
     add(&mut bench, &policy("p"), from_api());
+
+    // A custom VPC may use the same range.
+    add(&mut bench, &cluster(Kind::Vpc, "red"), json!({}));
+    add(&mut bench, &cluster(Kind::Subnet, "red-net"), json!({ "vpc": "red", "cidrBlock": "10.244.2.0/24" }));
+    let metadata = json!({ "annotations": { crds::keys::LOGICAL_SWITCH: "red-net" } });
+    bench.api.create(&pod("tenant"), json!({ "metadata": metadata, "spec": { "nodeName": "n-1" } })).unwrap();
+    bench.settle();
+    assert_eq!(bench.api.annotation(&pod("tenant"), crds::keys::IP_ADDRESS), Some("10.244.2.2"));
     let rows_before = all_rows(&bench);
 
     let config = crate::model::config::Config {
@@ -260,6 +268,8 @@ fn a_pod_of_the_previous_plugin_is_a_peer_and_is_routed_to_its_node() {
     // A new sandbox gets Weir's address.
     report(&mut bench, "api", "10.16.0.3");
     assert!(!addresses(&bench).contains(&"10.244.1.9".into()));
+
+    assert_eq!(report(&mut bench, "tenant", "10.244.2.2"), 0, "it has that address from Weir");
 
     restart_with(&mut bench, |_| ());
     assert_eq!(all_rows(&bench), rows_before);
