@@ -1,16 +1,18 @@
 //! Flannel as a DaemonSet.
 
+use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
 use e2e::lifecycle::with_lab;
+use e2e::servers::eventually;
 use lab::checks::probe;
 use lab::images::Binaries;
-use lab::plan::Family;
+use lab::plan::{Family, POD_CIDR};
 use lab::progress::step;
 use lab::state::Lab;
-use lab::{api, control, demo, flannel, install, life, node};
+use lab::{api, control, demo, flannel, install, kube_proxy, life, node};
 
 use super::shop::{EVERY_PATH, NEW, OLD, Shop};
 use super::{expect_no_trace, expect_refusal, expect_switched, migrate, migrate_watching};
@@ -18,6 +20,7 @@ use super::{expect_no_trace, expect_refusal, expect_switched, migrate, migrate_w
 /// The lab's nodes may lack the kernel's datapath.
 const VALUES: &str = "--set networking.datapath=netdev,networking.tunnelInterface=eth1";
 const APPLY: &str = "--apply --allow dormant-policies --timeout 120";
+const NEW_RANGE: &str = "10.17.0.0/16";
 const TRACES: &str = r"flannel|cni0|cbr0|10\.16\.|weir-previous|weir-tunnels";
 
 fn create(name: &str, nodes: u8, edit: fn(String) -> String) -> Result<Lab> {
@@ -150,11 +153,25 @@ fn finish(cluster: &Cluster, shop: &Shop) -> Result<()> {
     cluster.kubectl(&["delete", "namespace", "kube-flannel"])?;
     expect_refusal(cluster, "--rollback", &["no longer runs"])?;
 
-    migrate(cluster, "--finish --timeout 120")?;
-    expect_no_trace(cluster, TRACES)?;
+    let printed = migrate(cluster, "--finish --timeout 120")?;
+    ensure!(printed.contains(&format!("{NEW_RANGE}; set that range in kube-proxy's clusterCIDR")));
+    set_cluster_cidr(&cluster.lab)?;
+
     shop.expect_answers(&[(NEW, NEW)])?;
     shop.expect_node_ports()?;
-    shop.expect_host_ports()
+    shop.expect_host_ports()?;
+    shop.account(false)?;
+    eventually("kube-proxy's new rules", || expect_no_trace(cluster, TRACES))
+}
+
+/// The last step that the command asks of the user. The nodes restart kube-proxy by themselves.
+fn set_cluster_cidr(lab: &Lab) -> Result<()> {
+    for node in lab.nodes()? {
+        let file = lab.node_dir(&node).join("etc/kube-proxy.json");
+        fs::write(&file, fs::read_to_string(&file)?.replace(POD_CIDR.0, NEW_RANGE))?;
+        kube_proxy::process(lab, &node).context("kube-proxy is not running")?.end(Duration::from_secs(5));
+    }
+    Ok(())
 }
 
 #[test]
@@ -184,8 +201,7 @@ fn three_nodes_switch_under_load() -> Result<()> {
             shop.expect_host_ports()?;
 
             step("a second attempt", || resumes_after_a_kill_and_an_outage(cluster))?;
-            finish(cluster, &shop)?;
-            shop.account(false)
+            finish(cluster, &shop)
         },
     )
 }
@@ -218,8 +234,7 @@ fn a_single_node_switches_and_then_one_that_has_joined() -> Result<()> {
             cluster.kubectl(&["cordon", "n2"])?;
             migrate(cluster, APPLY)?;
             ensure!(api::get(lab, "/api/v1/nodes/n2")?["spec"]["unschedulable"] == true, "n2 was uncordoned");
-            finish(cluster, &shop)?;
-            shop.account(false)
+            finish(cluster, &shop)
         },
     )
 }
