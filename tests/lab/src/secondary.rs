@@ -138,8 +138,9 @@ fn configurations(lab: &Lab, node: &Node) -> Result<Vec<String>> {
 /// Writes a file by renaming, since the runtime may read it at any time.
 fn replace(lab: &Lab, node: &Node, inside: &str, content: &[u8], mode: u32) -> Result<()> {
     if kernel::is_guest(lab, node) {
-        let script =
-            format!("cat >/{inside}.draft; chmod {mode:o} /{inside}.draft; mv /{inside}.draft /{inside}");
+        let script = format!(
+            "file=/{inside}; mkdir -p ${{file%/*}}; cat >$file.draft; chmod {mode:o} $file.draft; mv $file.draft $file"
+        );
         return capture_with_input(node::command_in(lab, node)?.args(["sh", "-ec", &script]), content)
             .map(drop);
     }

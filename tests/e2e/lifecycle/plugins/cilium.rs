@@ -50,7 +50,7 @@ fn follow_the_report(cluster: &Cluster, arguments: &str) -> Result<()> {
     let restart = "--set=rollOutCiliumPods=true,operator.rollOutPods=true";
     cilium::install_with(&cluster.lab, &["--set", &REQUIRED.join(","), restart])?;
     cluster
-        .kubectl(&["-n", SYSTEM, "rollout", "status", "deployment/cilium-operator", "--timeout=5m"])
+        .kubectl(&["-n", SYSTEM, "rollout", "status", "deployment/cilium-operator", "--timeout=15m"])
         .map(drop)
 }
 

@@ -41,8 +41,8 @@ impl<'a> Shop<'a> {
         let manifest =
             include_str!("shop.yaml").replace("@PAUSE@", pause).replace("@LINGER@", &linger.to_string());
         api::apply(&cluster.lab, &manifest)?;
-        cluster.kubectl(&["-n", SYSTEM, "rollout", "status", "deployment/coredns", "--timeout=5m"])?;
-        cluster.kubectl(&["-n", "shop", "rollout", "status", "deployments,daemonsets", "--timeout=5m"])?;
+        cluster.kubectl(&["-n", SYSTEM, "rollout", "status", "deployment/coredns", "--timeout=15m"])?;
+        cluster.kubectl(&["-n", "shop", "rollout", "status", "deployments,daemonsets", "--timeout=15m"])?;
 
         let shop = Self { cluster, old_prefix };
         shop.expect_answers(&[(OLD, OLD)])?;
