@@ -6,6 +6,7 @@ use serde_json::json;
 use super::plugin::{Plugin, surveyed};
 use super::record::{Phase, Record, Side};
 use super::{helpers, switch};
+use crate::cluster::MetaExt;
 use crate::cluster::workloads::{CONTROLLER, DAEMON};
 use crate::commands::install::found::Found;
 use crate::commands::install::helm::Helm;
@@ -26,7 +27,9 @@ pub(super) fn run(api: &Api, helm: &Helm, record: &mut Record) -> Result<()> {
     record.phase = Phase::Finishing;
     record.save(api)?;
 
-    let finished = clean_nodes(api, record, &found).and_then(|()| end_coexistence(api, helm, record));
+    let finished = remove_taints(api, &found)
+        .and_then(|()| clean_nodes(api, record, &found))
+        .and_then(|()| end_coexistence(api, helm, record));
     finished.context("the cleanup stopped; resume it with --finish")?;
 
     say(format!(
@@ -67,6 +70,18 @@ fn follow_k3s(api: &Api, record: &mut Record, found: &mut Found) -> Result<()> {
 
     for key in ["cniBin", "cniConf"] {
         record.final_values["hostPaths"][key] = json!(surveyed(found, key).first());
+    }
+    Ok(())
+}
+
+/// Cilium's operator taints a node whose agent is stopping, and may not outlive that agent.
+fn remove_taints(api: &Api, found: &Found) -> Result<()> {
+    const TAINT: &str = "node.cilium.io/agent-not-ready";
+
+    for node in found.nodes.iter().filter(|node| switch::has_taint(node, TAINT)) {
+        let name = node.metadata.name();
+        api.run(&["taint", "node", name, &format!("{TAINT}-")])?;
+        say(format!("node {name}: removed the taint {TAINT}"));
     }
     Ok(())
 }

@@ -111,11 +111,15 @@ fn serve_with_previous(api: &Api, record: &Record, node: &str) -> Result<()> {
     probes::move_to(api, node, Side::Previous).map(drop)
 }
 
+pub(super) fn has_taint(node: &Node, key: &str) -> bool {
+    node.spec.iter().flat_map(|spec| &spec.taints).flatten().any(|taint| taint.key == key)
+}
+
 /// Removes the taint. On the previous side, also the condition with which Weir's daemon has reported a failure.
 fn make_schedulable(api: &Api, name: &str, side: Side) -> Result<()> {
     let node = api.cluster.find::<Node>("", name)?.unwrap_or_default();
 
-    if node.spec.iter().flat_map(|spec| &spec.taints).flatten().any(|taint| taint.key == MIGRATING) {
+    if has_taint(&node, MIGRATING) {
         api.run(&["taint", "node", name, &format!("{MIGRATING}-")])?;
     }
     if side == Side::Previous && node.has_daemons_condition() {

@@ -68,7 +68,18 @@ fn two_nodes_switch() -> Result<()> {
         migrate(cluster, "--apply")?;
 
         install::helm(&cluster.lab, ["uninstall", "cilium"])?;
+        // The operator leaves this taint if it sees an agent stop.
+        cluster.kubectl(&[
+            "taint",
+            "node",
+            "n1",
+            "--overwrite",
+            "node.cilium.io/agent-not-ready:NoSchedule",
+        ])?;
         migrate(cluster, "--finish")?;
+
+        let taints = cluster.kubectl(&["get", "nodes", "--output=jsonpath={..taints}"])?;
+        ensure!(!taints.contains("cilium"), "{taints}");
         expect_no_trace(cluster, r"cilium|lxc|10\.0\.[0-9]\.|(lookup|table) 200[45]")?;
         for node in cluster.lab.nodes()? {
             let pinned = cluster.sh(&node, "find /sys/fs/bpf -name '*cilium*'")?;
