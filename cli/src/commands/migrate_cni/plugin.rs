@@ -135,6 +135,15 @@ impl Plugin {
 
     /// Reports the plugin's settings that matter. `values` are Weir's.
     pub(super) fn check(self, snapshot: &Snapshot, values: &Value, report: &mut Report) {
+        let status = self.daemon_set(&snapshot.found).map_or(&Value::Null, |agents| &agents["status"]);
+        let count = |key: &str| status[key].as_u64().unwrap_or_default();
+        let unready = count("desiredNumberScheduled").saturating_sub(count("numberReady"));
+        if unready > 0 {
+            report
+                .problems
+                .push(format!("{self} is not ready on {unready} node(s); repair or delete them first"));
+        }
+
         let features = match self {
             Self::Flannel | Self::K3s => check_flannel(&snapshot.found, report),
             Self::Cilium => check_cilium(snapshot, report),

@@ -17,6 +17,7 @@ use crate::cluster::wait::Progress;
 use crate::cluster::workloads::DAEMON;
 use crate::cluster::{MetaExt, NodeExt, PodExt};
 use crate::commands::migrate::api::Api;
+use crate::util::output::first_few;
 
 /// Moves up to `limit` nodes, and returns how many remain.
 pub(super) fn all_nodes(api: &Api, record: &mut Record, side: Side, limit: Option<usize>) -> Result<usize> {
@@ -78,8 +79,32 @@ pub(super) fn nodes_with_daemon(api: &Api) -> Result<BTreeSet<String>> {
     Ok(pods.iter().map(|pod| pod.target_node().to_owned()).collect())
 }
 
+/// The nodes whose pods a switched pod could not reach, since that takes Weir's daemon at both ends.
+pub(super) fn without_daemon<'a>(pods: &'a [Pod], with_daemon: &BTreeSet<String>) -> Vec<&'a str> {
+    let running = pods.iter().filter(|pod| Side::of_pod(pod).is_some());
+    let nodes: BTreeSet<_> = running.map(PodExt::node_name).collect();
+    nodes.into_iter().filter(|node| !with_daemon.contains(*node)).collect()
+}
+
+fn wait_for_daemons(api: &Api) -> Result<()> {
+    api.wait("Weir to run on every node that has pods", || {
+        let pods = workloads::pods(api.cluster)?;
+        let missing = without_daemon(&pods, &nodes_with_daemon(api)?);
+        if missing.is_empty() {
+            return Ok(Progress::Done(()));
+        }
+
+        Ok(Progress::pending(format!(
+            "{DAEMON} has no pod on {}; check that agent.tolerations and ovs.tolerations cover the taints there",
+            first_few(&missing, 3)
+        )))
+    })
+}
+
 /// Gives the node's new pods to Weir. If a probe then fails, the previous plugin gets them again.
 fn serve_with_weir(api: &Api, record: &Record, node: &str) -> Result<()> {
+    wait_for_daemons(api)?;
+
     retry(api, || api.run(&["taint", "node", node, "--overwrite", &format!("{MIGRATING}:NoSchedule")]))?;
     retry(api, || api.run(&["label", "node", node, "--overwrite", &format!("{}=true", keys::MIGRATED)]))?;
 

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::report::Report;
 use super::snapshot::Snapshot;
-use super::{eviction, plan};
+use super::{eviction, plan, switch};
 use crate::cluster::MetaExt;
 use crate::commands::install::found::Found;
 use crate::commands::install::tests::{cluster, k3s};
@@ -98,6 +98,25 @@ fn an_unknown_or_conflicting_setup_is_refused_even_with_force(
         Err(error) => error.to_string(),
     };
     assert!(refusal.contains(expected), "{refusal}");
+}
+
+#[test]
+fn a_plugin_that_is_not_ready_everywhere_is_refused() {
+    let mut snapshot = flannel("");
+    snapshot.found.daemon_sets[0]["status"] = json!({"desiredNumberScheduled": 2, "numberReady": 1});
+
+    assert_eq!(
+        report(&snapshot).problems,
+        ["Flannel is not ready on 1 node(s); repair or delete them first"]
+    );
+}
+
+#[test]
+fn a_node_with_pods_needs_the_daemon() {
+    let on = |node: &str| pod("web", json!({"spec": {"nodeName": node}}));
+    let pending = pod("web", json!({"status": {"podIPs": null}}));
+
+    assert_eq!(switch::without_daemon(&[on("n1"), on("n2"), pending], &["n1".into()].into()), ["n2"]);
 }
 
 #[test]
