@@ -12,7 +12,7 @@ use lab::images::Binaries;
 use lab::plan::{Family, POD_CIDR};
 use lab::progress::step;
 use lab::state::Lab;
-use lab::{api, control, demo, flannel, install, kube_proxy, life, node};
+use lab::{api, control, demo, flannel, install, life, node};
 
 use super::shop::{EVERY_PATH, NEW, OLD, Shop};
 use super::{expect_no_trace, expect_refusal, expect_switched, migrate, migrate_watching};
@@ -164,12 +164,11 @@ fn finish(cluster: &Cluster, shop: &Shop) -> Result<()> {
     eventually("kube-proxy's new rules", || expect_no_trace(cluster, TRACES))
 }
 
-/// The last step that the command asks of the user. The nodes restart kube-proxy by themselves.
+/// The last step that the command asks of the user. kube-proxy restarts when its file changes.
 fn set_cluster_cidr(lab: &Lab) -> Result<()> {
     for node in lab.nodes()? {
         let file = lab.node_dir(&node).join("etc/kube-proxy.json");
         fs::write(&file, fs::read_to_string(&file)?.replace(POD_CIDR.0, NEW_RANGE))?;
-        kube_proxy::process(lab, &node).context("kube-proxy is not running")?.end(Duration::from_secs(5));
     }
     Ok(())
 }
