@@ -56,6 +56,8 @@ spec:
     spec:
       hostNetwork: true
       restartPolicy: Never
+      # As PID 1, weir would ignore SIGTERM, and go on after the Job is deleted.
+      shareProcessNamespace: true
       priorityClassName: system-cluster-critical
       serviceAccountName: {{ .name }}
       nodeSelector:

@@ -69,9 +69,7 @@ fn a_pod_that_starts_midway_reaches_every_node() -> Result<()> {
             Ok(())
         })?;
 
-        // Its pod would go on for the whole default grace period.
-        cluster.kubectl(&["-n", SYSTEM, "delete", "job/weir-rollout-2", "--cascade=orphan"])?;
-        cluster.kubectl(&["-n", SYSTEM, "delete", "pods", "--selector=job-name=weir-rollout-2", "--now"])?;
+        cluster.kubectl(&["-n", SYSTEM, "delete", "job/weir-rollout-2", "--cascade=foreground"])?;
 
         let started = servers::start(&namespace, [on("on-new", "n1"), on("on-old", "n3")])?;
         for client in &started {
