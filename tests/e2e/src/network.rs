@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use lab::checks::probe::{self, PodView, Source};
 use lab::images::BUSYBOX;
 use lab::progress::{Look, wait_for};
@@ -11,6 +11,7 @@ use lab::{api, outside};
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, PATIENCE};
+use crate::servers::eventually;
 use crate::workload::Namespace;
 
 /// Cluster-scoped objects that a test created. They are deleted in reverse order on drop.
@@ -100,6 +101,14 @@ pub fn reaches(cluster: &Cluster, from: &Source, to: IpAddr) -> Result<bool> {
     let program = if to.is_ipv4() { "ping" } else { "ping -6" };
     let script = format!("{program} -c 3 -i 0.2 -W 1 {to} >/dev/null 2>&1 && echo yes || echo no");
     Ok(from.shell(&cluster.lab, &script)?.trim() == "yes")
+}
+
+/// Waits until a ping is answered. A busy node answers late, and learns late of a port on another node.
+pub fn wait_reaches(cluster: &Cluster, from: &Source, to: IpAddr) -> Result<()> {
+    eventually(&format!("{from:?} to reach {to}"), || {
+        ensure!(reaches(cluster, from, to)?, "no reply");
+        Ok(())
+    })
 }
 
 /// The outside host's management address of a family.

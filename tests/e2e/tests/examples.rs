@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use anyhow::{Result, ensure};
 use e2e::cluster::Cluster;
 use e2e::flow::netns;
-use e2e::network::{outside_address, reaches, wait_seen_as};
+use e2e::network::{outside_address, reaches, wait_reaches, wait_seen_as};
 use e2e::servers::eventually;
 use e2e::{apply, cluster_test};
 use lab::checks::example::{self, ready_pod};
@@ -93,10 +93,7 @@ fn vpcs(cluster: &Cluster) -> Result<()> {
     let green = ready_pod(&cluster.lab, "example-vpcs", "green")?;
     for v4 in cluster.lab.plan.family.select(true, false) {
         let (peer, outside) = (green.address(v4)?, outside_address(cluster, v4)?);
-        eventually("red to reach green", || {
-            ensure!(reaches(cluster, &red, peer)?, "no reply from {peer}");
-            Ok(())
-        })?;
+        wait_reaches(cluster, &red, peer)?;
         ensure!(!reaches(cluster, &red, outside)?, "red reaches the outside host {outside}");
     }
     Ok(())

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE};
 use e2e::machines::{KubeVirt, Machine};
-use e2e::network::{reaches, shell_pod, view, views};
+use e2e::network::{shell_pod, view, views, wait_reaches};
 use e2e::workload::Namespace;
 use e2e::{apply, cluster_test};
 use lab::api;
@@ -52,7 +52,7 @@ fn serves(
     ensure!(expected.is_empty() || now == *expected, "{pod} has {now:?}, the machine had {expected:?}");
     for v4 in cluster.lab.plan.family.select(true, false) {
         let (source, target) = (view(&views, "asker")?.source(), guest.address(v4)?);
-        ensure!(reaches(cluster, &source, target)?, "{target} of {pod} does not answer");
+        wait_reaches(cluster, &source, target).with_context(|| format!("{pod} does not answer"))?;
     }
     Ok(())
 }
