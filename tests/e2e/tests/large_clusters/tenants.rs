@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use crds::keys::{EXTERNAL_GW_LABEL, LOGICAL_SWITCH};
 use crds::scale::SUBNETS_WITH_SHARED_METERS;
 use e2e::cluster::{Cluster, PATIENCE};
-use e2e::network::{Made, reaches};
+use e2e::network::{Made, wait_reaches};
 use e2e::servers::{eventually, start};
 use e2e::sockets::Host;
 use e2e::workload::Namespace;
@@ -201,12 +201,7 @@ fn fail_over(cluster: &Cluster, routers: usize, pod: &PodView, eip: &str) -> Res
         routes +=
             &format!("ip neigh replace {ip} lladdr {mac} dev upstream; ip route replace {cidr} via {ip}\n");
     }
-    let ping = |gateway: &&str| {
-        eventually("the gateway to answer", || {
-            ensure!(reaches(cluster, &pod.source(), gateway.parse()?)?, "{gateway} is silent");
-            Ok(())
-        })
-    };
+    let ping = |gateway: &&str| wait_reaches(cluster, &pod.source(), gateway.parse()?);
     outside(cluster, &routes)?;
     GATEWAYS.iter().try_for_each(ping)?;
 
