@@ -178,10 +178,13 @@ fn unwell(pod: &Value) -> Option<String> {
         .into_iter()
         .filter_map(|pointer| pod.pointer(pointer)?.as_array())
         .flatten();
+    // A pod that was rejected or evicted has the reason in its own status.
     let reasons: Vec<_> = statuses
-        .filter_map(|status| {
-            let reason = api::text(status, "/state/waiting/reason");
-            let message = api::text(status, "/state/waiting/message");
+        .map(|status| &status["state"]["waiting"])
+        .chain([&pod["status"]])
+        .filter_map(|state| {
+            let reason = api::text(state, "/reason");
+            let message = api::text(state, "/message");
             (!reason.is_empty()).then(|| format!("{reason} {message}").trim().to_owned())
         })
         .collect();

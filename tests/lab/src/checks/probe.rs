@@ -166,16 +166,21 @@ impl PodView {
 }
 
 /// The pods of a namespace with a label `app`, by name, without those that are
-/// being deleted.
+/// being deleted or that a kubelet rejected for their node affinity.
 pub fn pods(lab: &Lab, namespace: &str, app: &str) -> Result<Vec<PodView>> {
     let path = format!("/api/v1/namespaces/{namespace}/pods?labelSelector=app%3D{app}");
-    let mut pods: Vec<_> = api::list(lab, &path)?
-        .iter()
-        .filter(|pod| pod.pointer("/metadata/deletionTimestamp").is_none())
-        .map(pod_view)
-        .collect();
+    let mut pods: Vec<_> =
+        api::list(lab, &path)?.iter().filter(|pod| is_current(pod)).map(pod_view).collect();
     pods.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(pods)
+}
+
+/// A kubelet rejects a pod if the scheduler saw a new label of the node first, such as that of a provider network.
+/// The ReplicaSet then creates another pod, but leaves the rejected one.
+fn is_current(pod: &Value) -> bool {
+    let deleted = pod.pointer("/metadata/deletionTimestamp").is_some();
+    let rejected = api::text(pod, "/status/reason") == "NodeAffinity";
+    !deleted && !rejected
 }
 
 /// Extracts a [`PodView`] from a Pod.
@@ -231,4 +236,18 @@ pub fn ovs_interfaces(lab: &Lab, node: &str, logical_port: &str) -> Result<Vec<S
 
 fn lines(text: &str) -> Vec<String> {
     text.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_failed_pod_counts_unless_its_node_affinity_was_rejected() {
+        let failed = |reason| json!({"status": {"phase": "Failed", "reason": reason}});
+        assert!(!is_current(&failed("NodeAffinity")));
+        assert!(is_current(&failed("Evicted")));
+    }
 }
