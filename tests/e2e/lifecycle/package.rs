@@ -143,6 +143,10 @@ fn chart_installs_with_moved_host_paths() -> Result<()> {
                 .sh(&node, "ls /var/lib/ovn/ovnnb_db.db /var/lib/openvswitch/conf.db /opt/cni/bin/macvlan")?;
             let stray = "ls -d /etc/origin/* /run/ovn/* /run/openvswitch/* /run/kube-ovn/* 2>/dev/null; true";
             assert_eq!(cluster.sh(&node, stray)?, "");
+
+            // It must run with whatever libc the node has.
+            let libraries = cluster.sh(&node, "ldd /opt/cni/bin/kube-ovn 2>&1 || true")?;
+            assert_eq!(libraries.trim(), "not a dynamic executable");
         }
         cluster.in_central(&[
             "sh",
