@@ -1,11 +1,12 @@
 //! The netlink wrapper against a real kernel, in namespaces of its own.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, UdpSocket};
 use std::time::Duration;
 
 use daemon::host::hostnet::HostNet;
 use daemon::host::netlink::{Change, Netlink, Route, Rule, Veth};
 use daemon::host::sys::Namespace;
+use nix::errno::Errno;
 use nix::sched::{CloneFlags, unshare};
 
 fn new_namespace() -> Namespace {
@@ -45,6 +46,36 @@ async fn one_request_makes_a_pair_across_namespaces() {
     host.netlink.delete_link("host-end").await.unwrap();
     host.netlink.delete_link("host-end").await.unwrap();
     assert_eq!(inside.link("eth0").await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn a_cached_path_mtu_is_not_a_route() {
+    let (here, there) = (new_namespace(), new_namespace());
+    let host = Netlink::in_namespace(&here).await.unwrap();
+    let router = Netlink::in_namespace(&there).await.unwrap();
+    pair(&host, &there).await;
+    let near = host.require_link("host-end").await.unwrap().index;
+    let far = router.require_link("eth0").await.unwrap().index;
+    router.set_up(far).await.unwrap();
+    host.add_address(near, "10.16.0.5/24".parse().unwrap(), true).await.unwrap();
+    router.add_address(far, "10.16.0.1/24".parse().unwrap(), true).await.unwrap();
+
+    // The router's path onward has a lower MTU than the link.
+    let remote = Route::new("192.0.2.0/24".parse().unwrap());
+    host.replace_route(&Route { gateway: "10.16.0.1".parse().ok(), ..remote.clone() }).await.unwrap();
+    router.replace_route_with_mtu(&Route { link: Some(far), ..remote.clone() }, Some(1300)).await.unwrap();
+    there.run(|| std::fs::write("/proc/sys/net/ipv4/ip_forward", "1").unwrap()).unwrap();
+
+    let socket = here.run(|| UdpSocket::bind("0.0.0.0:0").unwrap()).unwrap();
+    socket.connect("192.0.2.9:9").unwrap();
+    socket.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+    socket.send(&[0; 1350]).unwrap();
+    assert_eq!(socket.recv(&mut [0]).unwrap_err().raw_os_error(), Some(Errno::EMSGSIZE as i32));
+
+    let routes = host.routes().await.unwrap();
+    let inside: Vec<_> =
+        routes.iter().map(|route| route.destination).filter(|net| remote.destination.contains(net)).collect();
+    assert_eq!(inside, [remote.destination]);
 }
 
 #[tokio::test]

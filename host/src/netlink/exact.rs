@@ -232,7 +232,7 @@ impl ExactRoute {
     /// Converts a unicast route through `link`, excluding local, cloned and link-local routes. `names` maps the
     /// indexes of other links.
     fn of(message: &RouteMessage, link: u32, names: &BTreeMap<u32, String>) -> Option<Self> {
-        if message.header.kind != RouteType::Unicast || message.header.flags.contains(RouteFlags::Cloned) {
+        if message.header.kind != RouteType::Unicast {
             return None;
         }
         let route = Route::from_message(message)?;

@@ -107,6 +107,11 @@ impl Route {
     }
 
     pub(super) fn from_message(message: &RouteMessage) -> Option<Self> {
+        // A dump also has the kernel's cached exceptions, such as a path MTU. They look like routes to single hosts.
+        if message.header.flags.contains(RouteFlags::Cloned) {
+            return None;
+        }
+
         let ipv6 = message.header.address_family == rtnetlink::packet_route::AddressFamily::Inet6;
         let mut route = Self::new(unspecified(ipv6));
         route.table = u32::from(message.header.table);
@@ -236,8 +241,7 @@ fn address_of(address: &RouteAddress) -> Option<IpAddr> {
 }
 
 impl Netlink {
-    /// Routes of all tables and both families (cached clones excluded by the
-    /// kernel).
+    /// Routes of all tables and both families, without the kernel's cached exceptions.
     ///
     /// # Errors
     /// If the netlink request fails.
