@@ -3,7 +3,7 @@
 //! OVN cannot meter samples, but it takes them in OpenFlow tables that do nothing else. A flow that skips such a table
 //! therefore changes no verdict. These flows expire by themselves, so a daemon that ends leaves none behind.
 //!
-//! At 20,000 samples a second, a node stops recording its busiest sources for a minute, and logs their addresses. If
+//! Beyond a rate of samples, a node stops recording its busiest sources for a minute, and logs their addresses. If
 //! a subnet has more than 32 of them, as with forged addresses, that applies to the busiest destinations instead, or
 //! else to the subnet.
 

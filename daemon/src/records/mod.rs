@@ -25,11 +25,14 @@ use self::ipfix::{Parser, Sample};
 use self::ports::Ports;
 use self::ring::{Loss, Ring};
 use crate::kube::{Reflector, namespaces};
+use crate::ovs::Ovs;
 use crate::pod::plug::Plugger;
 
 const RECEIVE_BUFFER: usize = 4 << 20;
 /// Each sample costs ovs-vswitchd an upcall. This many in a second are a flood.
 const MAX_RATE: usize = 20_000;
+/// The userspace datapath forwards and samples in one thread, which about 18,000 samples saturate on a 2 GHz core.
+const MAX_USERSPACE_RATE: usize = 12_000;
 const PAUSE: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_secs(10);
 
@@ -98,7 +101,7 @@ async fn collect(ring: &Mutex<Ring>, sources: &Sources) -> std::io::Result<()> {
         () = ports::follow(&sources.plugger, &uids, &sources.folder, &ports) => Ok(()),
         () = open::record(ring, sources, ports.subscribe()) => Ok(()),
         () = relieve(floods, &sources.folder, ring, &paused) => Ok(()),
-        result = receive(&socket, ring, ports.subscribe(), &flooded) => result,
+        result = receive(&socket, ring, &sources.plugger.ovs, ports.subscribe(), &flooded) => result,
     }
 }
 
@@ -130,6 +133,7 @@ async fn relieve(
 async fn receive(
     socket: &UdpSocket,
     ring: &Mutex<Ring>,
+    ovs: &Ovs,
     mut ports: watch::Receiver<Ports>,
     flooded: &mpsc::Sender<Vec<Sample>>,
 ) -> std::io::Result<()> {
@@ -158,7 +162,8 @@ async fn receive(
                 let samples = std::mem::take(&mut recent);
                 let overflow = if samples.is_empty() { 0 } else { dropped_datagrams(port).saturating_sub(dropped) };
                 dropped += overflow;
-                if samples.len() + overflow as usize >= MAX_RATE {
+                let limit = if ovs.view().is_userspace() { MAX_USERSPACE_RATE } else { MAX_RATE };
+                if samples.len() + overflow as usize >= limit {
                     drop(flooded.try_send(samples));
                 }
                 let mut ring = lock(ring);
