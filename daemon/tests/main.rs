@@ -17,6 +17,7 @@ mod limits;
 mod limits_drift;
 mod limits_node;
 mod lockout;
+mod migration;
 mod mtu;
 mod netlink;
 mod node_compat;

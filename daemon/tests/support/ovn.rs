@@ -87,6 +87,11 @@ impl Ovn {
         format!("unix:{}", south.socket().display())
     }
 
+    pub fn southbound_server(&mut self) -> &mut Server {
+        let [_, south] = &mut self.databases;
+        south
+    }
+
     /// Starts databases and northd.
     pub async fn central() -> Self {
         let root = Root::from_env().unwrap();

@@ -291,7 +291,7 @@ impl Plugger {
         phase: &mut Phases<'_>,
     ) -> Result<(u32, Vec<cni::api::Route>, Option<HostEnd>), PlugError> {
         phase.done("queue");
-        // A migrating VM and a pod behind a logical gateway have their addresses from the start.
+        // A migrating VM and a pod behind a logical gateway do not probe from their own port.
         if !target.late
             && let Some(probe) = BridgeProbe::open(self, target).await?
         {
@@ -330,7 +330,7 @@ impl Plugger {
         let mut container = Container::enter(namespace, target.device_inside(), target.userspace).await?;
         container.routed_mtu = target.routed_mtu;
         phase.done("enter");
-        let route = async |link: &Link| match target.late {
+        let route = async |link: &Link| match target.defers_addresses() {
             true => Ok(()),
             false => container.route(link, &target.interface).await,
         };
@@ -343,7 +343,7 @@ impl Plugger {
                 }
                 phase.done("link");
                 // Set it up before OVS sees the port, as this also gives the host end its carrier.
-                let link = container.bring_up(&target.interface, !target.late).await?;
+                let link = container.bring_up(&target.interface, !target.defers_addresses()).await?;
                 phase.done("up");
                 // The OVS port and the routes are independent.
                 let (port, routed) = tokio::join!(self.ensure_port(target), route(&link));
@@ -358,7 +358,7 @@ impl Plugger {
                 let patience = self.patience.for_switch(phase.begun.elapsed());
                 self.ensure_internal(target, namespace, patience).await?;
                 phase.done("link");
-                let link = container.bring_up(&target.interface, !target.late).await?;
+                let link = container.bring_up(&target.interface, !target.defers_addresses()).await?;
                 route(&link).await?;
                 phase.done("configured");
                 Ok((container, link))

@@ -14,6 +14,13 @@ use crate::host::sys::Namespace;
 use crate::kube::{EventType, ObjectRef};
 use crate::pod::qos::PodEnd;
 
+/// How long the southbound database gets to confirm that this node is an additional chassis of a port.
+///
+/// Until then, ovn-controller passes the port's traffic although it awaits a RARP, and it may already have set
+/// `ovn-installed`. A pod with the guest's addresses would reset the guest's connections. The local database shows
+/// no sign of the confirmation.
+const CLAIM_CONFIRMATION: Duration = Duration::from_secs(2);
+
 impl Plugger {
     /// Waits for OVN, then applies QoS and policy routing rules.
     pub(super) async fn settle(
@@ -50,6 +57,11 @@ impl Plugger {
         if let Some(patch) = &target.localnet {
             self.wait_localnet(patch, self.patience.for_switch(phase.begun.elapsed())).await?;
             phase.done("localnet");
+        }
+        if target.awaits_block {
+            tokio::time::sleep(CLAIM_CONFIRMATION).await;
+            *link = container.configure(&target.interface).await?;
+            phase.done("blocked");
         }
         let all: Vec<IpAddr> = addresses.iter().map(ipnet::IpNet::addr).collect();
         let bridge = if target.late { BridgeProbe::open(self, target).await? } else { None };

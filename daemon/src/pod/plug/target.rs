@@ -63,6 +63,8 @@ pub(super) struct Target<'a> {
     pub check: GatewayCheck,
     /// Add addresses and routes only once the port is connected to the physical network, where they may be in use.
     pub late: bool,
+    /// Add addresses and routes only once OVN blocks the port, because a migrating VM still uses them on another node.
+    pub awaits_block: bool,
     /// Probe for duplicate IPv4 addresses. IPv6 always uses the kernel's detection.
     pub detect: bool,
     /// Routing rules on the host that the pod's first packet needs.
@@ -129,6 +131,7 @@ impl<'a> Target<'a> {
             routed_mtu,
             gateways,
             late,
+            awaits_block: wanted.migrating && !wanted.addresses.is_empty(),
             detect: detect_conflicts && late,
             rules: rules_of_pod(subnet, &wanted.addresses),
             localnet: underlay
@@ -170,9 +173,14 @@ impl<'a> Target<'a> {
         Ok(())
     }
 
-    /// Disables duplicate detection and the gateway check, for repairing a running pod.
+    /// Whether the interface comes up without its addresses and routes.
+    pub(super) fn defers_addresses(&self) -> bool {
+        self.late || self.awaits_block
+    }
+
+    /// Disables duplicate detection, the gateway check and deferred addresses, for repairing a running pod.
     pub(super) fn of_a_running_pod(self) -> Self {
-        Self { late: false, detect: false, check: GatewayCheck::Off, ..self }
+        Self { late: false, awaits_block: false, detect: false, check: GatewayCheck::Off, ..self }
     }
 
     /// Whether all gateways of at least one family answered, which is enough for the pod to work.

@@ -232,6 +232,17 @@ fn a_migrating_vm_skips_duplicate_detection() {
     assert_eq!(target.check, GatewayCheck::Off);
 }
 
+#[test]
+fn a_migrating_vm_gets_its_addresses_late_except_in_a_repair() {
+    let mut wanted = wanted(&["10.16.0.5/16"]);
+    assert!(!decide(&wanted, &SubnetView::default(), None).unwrap().defers_addresses());
+
+    wanted.migrating = true;
+    let target = decide(&wanted, &SubnetView::default(), None).unwrap();
+    assert!(target.defers_addresses());
+    assert!(!target.of_a_running_pod().defers_addresses());
+}
+
 #[rstest]
 #[case(false, GatewayCheck::Required)]
 #[case(true, GatewayCheck::BestEffort)]
