@@ -19,6 +19,7 @@ use crate::util::output::first_few;
 const NAME: &str = "weir-check";
 const SELECTOR: &str = "--selector=app=weir-check";
 const SCRIPT: &str = include_str!("survey.sh");
+const MISSING_ACCOUNT: &str = r#"serviceaccount "default" not found"#;
 
 /// What `survey.sh` has printed on one node.
 #[derive(Debug, Default)]
@@ -55,13 +56,21 @@ pub(crate) fn run(
 
     let pods: Vec<_> = found.reachable_nodes().map(|node| pod(node, &values)).collect();
     let list = json!({"apiVersion": "v1", "kind": "List", "items": pods});
-    delete_pods()?;
-    let created = cluster.pipe(&["create", &namespace, "--filename=-"], list.to_string().as_bytes());
+    let created = retry_without_account(timeout, || {
+        delete_pods()?;
+        cluster.pipe(&["create", &namespace, "--filename=-"], list.to_string().as_bytes()).map(drop)
+    });
 
-    let surveys = created.and_then(|_| wait(cluster, &namespace, pods.len(), timeout));
+    let surveys = created.and_then(|()| wait(cluster, &namespace, pods.len(), timeout));
     let deleted = delete_pods();
     let surveys = surveys.context("failed to check the nodes")?;
     deleted.map(|_| surveys)
+}
+
+/// Repeats `create` while the namespace lacks its default service account, as in a cluster that has just started.
+pub(super) fn retry_without_account(timeout: Duration, create: impl FnMut() -> Result<()>) -> Result<()> {
+    let lacks_account = |error: &anyhow::Error| error.to_string().contains(MISSING_ACCOUNT);
+    Wait::new(timeout).poll(create, |result| !result.as_ref().is_err_and(lacks_account))
 }
 
 fn pod(node: &Node, values: &Value) -> Value {

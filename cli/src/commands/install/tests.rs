@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use k8s_openapi::api::core::v1::{Node, Pod};
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -269,4 +271,17 @@ fn a_missing_image_ends_the_checks_at_once() {
         error.contains("node n1 cannot get Weir's image: not found") && error.contains("--image"),
         "{error}"
     );
+}
+
+#[test]
+fn the_checks_wait_for_the_service_account_of_a_new_cluster() {
+    let refusal = r#"kubectl create failed: pods "weir-check-" is forbidden: error looking up service account kube-system/default: serviceaccount "default" not found"#;
+    let create = |error: &'static str, timeout: Duration| {
+        let mut results = [Err(anyhow::anyhow!(error)), Ok(())].into_iter();
+        survey::retry_without_account(timeout, || results.next().unwrap()).map_err(|error| error.to_string())
+    };
+
+    assert_eq!(create(refusal, Duration::from_secs(60)), Ok(()));
+    assert_eq!(create(refusal, Duration::ZERO), Err(refusal.into()));
+    assert_eq!(create("exceeded quota", Duration::from_secs(60)), Err("exceeded quota".into()));
 }
