@@ -9,6 +9,20 @@ use lab::api;
 use lab::progress::{Look, say, wait_for};
 use serde_json::Value;
 
+/// Waits for the pods that Weir ran for deleted objects. A tenant's DNS server outlives its network by some seconds.
+pub(super) fn wait_for_dependent_pods(cluster: &Cluster) -> Result<()> {
+    const LASTING: [&str; 2] = ["coredns-", "kube-ovn-pinger-"];
+
+    wait_for("the pods of deleted objects to be gone", PATIENCE, || {
+        let pods = api::list(&cluster.lab, &format!("/api/v1/namespaces/{SYSTEM}/pods"))?;
+        let networked = pods.iter().filter(|pod| pod["spec"]["hostNetwork"] != true);
+        let names = networked.map(|pod| api::text(pod, "/metadata/name"));
+        let left = Vec::from_iter(names.filter(|name| !LASTING.iter().any(|start| name.starts_with(start))));
+
+        Ok(if left.is_empty() { Look::Ready(()) } else { Look::NotYet(left.join(", ")) })
+    })
+}
+
 /// The cluster without the catalog's objects.
 pub(super) struct Baseline {
     inventory: Inventory,

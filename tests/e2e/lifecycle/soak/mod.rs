@@ -85,6 +85,7 @@ impl<'a> Soak<'a> {
         let features = catalog::read(&cluster.lab.plan)?;
         // A lab that KEEP=1 kept may have the objects of a failed run.
         Changes { cluster, features: &features, random: StdRng::seed_from_u64(0) }.delete_all()?;
+        leaks::wait_for_dependent_pods(cluster)?;
         cluster.settle_flows()?;
         Ok(Self { cluster, features, baseline: Baseline::take(cluster)? })
     }
