@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+use super::route_tables::{Names, Reference};
 use crate::backup::select_all;
 use crate::process::output;
 use crate::settings::{Database, Paths};
@@ -39,6 +40,7 @@ pub(super) async fn tables(paths: &Paths) -> Result<Vec<String>> {
 struct Row {
     uuid: String,
     members: Vec<String>,
+    route_table: Option<Reference>,
     other_columns: String,
 }
 
@@ -53,9 +55,10 @@ impl From<Map<String, Value>> for Row {
         if columns.contains_key("pipeline") {
             columns.remove("external_ids");
         }
+        let route_table = Reference::extract(&mut columns);
         columns.retain(|_, value| !value[1].as_array().is_some_and(Vec::is_empty));
         columns.sort_keys();
-        Self { uuid, members, other_columns: Value::Object(columns).to_string() }
+        Self { uuid, members, route_table, other_columns: Value::Object(columns).to_string() }
     }
 }
 
@@ -74,7 +77,12 @@ pub(super) struct Contents(BTreeMap<String, BTreeSet<String>>);
 impl Contents {
     pub(super) async fn read(file: &str, names: &[String]) -> Result<Self> {
         let tables = select_all::<Row>(file, Database::Sb, names).await?;
-        let mut tables = BTreeMap::from_iter(names.iter().map(String::as_str).zip(tables));
+        Ok(Self::new(names.iter().map(String::as_str).zip(tables).collect()))
+    }
+
+    fn new(mut tables: BTreeMap<&str, Vec<Row>>) -> Self {
+        let references = tables.values().flatten().filter_map(|row| row.route_table.as_ref());
+        let route_tables = Names::new(references);
 
         let groups = tables.remove(GROUPS).into_iter().flatten();
         let groups = BTreeMap::from_iter(groups.map(|group| (group.uuid, group.members)));
@@ -88,11 +96,16 @@ impl Contents {
                     continue;
                 }
 
-                let members = rows.entry(format!("{name} {}", row.other_columns)).or_default();
+                let mut key = format!("{name} {}", row.other_columns);
+                if let Some(reference) = &row.route_table {
+                    key = format!("{key}, where TABLE is that of {}", route_tables.of(reference));
+                }
+
+                let members = rows.entry(key).or_default();
                 members.extend(row.members.into_iter().flat_map(expand));
             }
         }
-        Ok(Self(rows))
+        Self(rows)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -111,5 +124,44 @@ impl Contents {
             Some(others) => members.difference(others).map(|member| format!("{member} in {row}")).collect(),
             None => vec![row.clone()],
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// The flows of two ports and four routes, with the given table numbers.
+    fn routing(ports: [u32; 2], routes: [u32; 4]) -> Contents {
+        let flow = |condition: String, actions: String| -> Row {
+            serde_json::from_value(json!({"pipeline": "ingress", "match": condition, "actions": actions}))
+                .unwrap()
+        };
+        let selections = ["a", "b"]
+            .into_iter()
+            .zip(ports)
+            .map(|(port, table)| flow(format!("inport == \"{port}\""), format!("reg7 = {table}; next;")));
+        let routes = routes.into_iter().enumerate().map(|(hop, table)| {
+            flow(format!("reg7 == {table} && ip6.dst == ::/0"), format!("xxreg0 = fd00::{hop}; next;"))
+        });
+        Contents::new(BTreeMap::from([("Logical_Flow", selections.chain(routes).collect())]))
+    }
+
+    #[test]
+    fn renumbered_route_tables_are_no_difference() {
+        let live = routing([1, 2], [1, 2, 3, 4]);
+        for recomputed in [routing([1, 2], [1, 2, 4, 3]), routing([4, 3], [4, 3, 2, 1])] {
+            assert_eq!(live.differences(&recomputed), BTreeSet::new());
+        }
+    }
+
+    #[test]
+    fn a_route_in_another_table_is_a_difference() {
+        let live = routing([1, 2], [1, 2, 3, 4]);
+        for routes in [[2, 2, 3, 4], [3, 2, 3, 4], [1, 2, 0, 4]] {
+            assert_eq!(live.differences(&routing([1, 2], routes)).len(), 2, "{routes:?}");
+        }
     }
 }

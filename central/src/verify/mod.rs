@@ -2,6 +2,7 @@
 
 mod contents;
 mod copies;
+mod route_tables;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
