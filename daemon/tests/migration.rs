@@ -40,6 +40,8 @@ async fn the_target_pod_does_not_answer_for_the_guest() {
     wait_view(&machine.ovs, "the tunnel to the source", |view| !view.tunnel_peers().is_empty()).await;
 
     let streams = GUEST.map(|address| icmp::stream(&client_namespace, address));
+    // ovn-controller claims no port while it awaits the reply to a transaction, so let it finish its work first.
+    ovn.nbctl(&["--wait=hv", "sync"]);
     ovn.southbound_server().pause().unwrap();
     let answer_late = async {
         wait_view(&machine.ovs, "the target's port", |view| {
