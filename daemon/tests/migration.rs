@@ -18,6 +18,9 @@ async fn the_target_pod_does_not_answer_for_the_guest() {
     let (machine, mut ovn, _agent) = crate::ovn::ready().await;
     let (client, client_namespace) = (routed_pod(0), new_namespace());
     ovn.add_pod(&client).await;
+    // Otherwise ovn-controller learns this from the client's announcement, perhaps while the database is paused.
+    let client_mac = client.annotation("ovn", "mac_address").unwrap();
+    ovn.nbctl(&["--wait=sb", "static-mac-binding-add", "ovn-cluster-ovn-default", "fd00::10", client_mac]);
     machine.route_pod(&client);
     machine.add(&request(&client, &client_namespace, 1)).await;
 
