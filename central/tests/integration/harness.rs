@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output};
 use std::time::Duration;
 
@@ -86,13 +86,13 @@ impl Cluster {
     /// Sets the member list.
     pub(crate) fn list(&self, members: &[u8]) {
         let members = members.iter().map(|host| self.address(*host)).collect::<Vec<_>>().join(",");
-        fs::write(self.folder.path().join("members"), &members).unwrap();
+        replace(&self.folder.path().join("members"), &members);
         self.api.edit("configmaps", NAMESPACE, CONFIG_MAP, &json!({"data": {"members": members}})).unwrap();
     }
 
     /// Sets the number of relays.
     pub(crate) fn relays(&self, count: &str) {
-        fs::write(self.folder.path().join("relays"), count).unwrap();
+        replace(&self.folder.path().join("relays"), count);
     }
 
     pub(crate) fn annotate(&self, key: &str, value: &str) {
@@ -218,6 +218,13 @@ impl Drop for Cluster {
             }
         }
     }
+}
+
+/// Replaces a file that a running member reads. After `fs::write`, it would be empty for a moment.
+pub(crate) fn replace(file: &Path, content: &str) {
+    let draft = file.with_extension("draft");
+    fs::write(&draft, content).unwrap();
+    fs::rename(draft, file).unwrap();
 }
 
 pub(crate) fn text(output: Output) -> Result<String, String> {

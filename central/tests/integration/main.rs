@@ -6,7 +6,7 @@ mod recompute;
 
 use std::fs;
 
-use harness::{Cluster, text};
+use harness::{Cluster, replace, text};
 
 /// Adds a switch and returns its UUID.
 fn add_switch(cluster: &Cluster, host: u8, name: &str) -> String {
@@ -212,7 +212,7 @@ fn a_damaged_standalone_file_is_never_served_empty() {
     });
     assert_eq!(fs::read_to_string(&file).unwrap(), first_record_damaged);
 
-    fs::write(&file, format!("{intact}OVSDB JSON 99 torn")).unwrap();
+    replace(&file, &format!("{intact}OVSDB JSON 99 torn"));
     cluster.healthy(&[1]);
     assert_eq!(uuid(&cluster, 1, "kept"), switch);
 }
