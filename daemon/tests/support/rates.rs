@@ -117,7 +117,8 @@ pub fn mbits(from: &Namespace, to: &Namespace, address: &str) -> f64 {
     });
     let (mut stream, _) = listener.accept().unwrap();
     stream.set_read_timeout(Some(LIMIT)).unwrap();
-    let mut buffer = vec![0; 64 * 1024];
+    // Each read empties the socket. Otherwise, data that a stall held up in the warm-up would count as measured.
+    let mut buffer = vec![0; 32 << 20];
     let mut count = |time: Duration| {
         let (begin, mut bytes) = (Instant::now(), 0usize);
         while begin.elapsed() < time {
