@@ -7,6 +7,8 @@ use daemon::host::netlink::Netlink;
 use daemon::host::sys::Namespace;
 use daemon::kube::PodView;
 use daemon::ovs::{Interface, View};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use ovsdb::{Operation, Value};
 use serde_json::json;
 
@@ -200,7 +202,7 @@ async fn damage_during_downtime_is_repaired_once_pods_are_listed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn qdiscs_are_restored_on_both_ends() {
-    let (machine, _agent) = node().await;
+    let (machine, agent) = node().await;
     let (_pod, namespace, _, port) =
         plugged(&machine, &[("ingress_rate", "20"), ("egress_rate", "10")]).await;
     let inside = Netlink::in_namespace(&namespace).await.unwrap();
@@ -209,9 +211,15 @@ async fn qdiscs_are_restored_on_both_ends() {
     let shaped = async || inside.qdiscs(eth0).await.unwrap().iter().any(|qdisc| qdisc.tbf.is_some());
     let ceiling = async || host.htb_ceiling(end, 1).await.unwrap();
     is_restored(&machine, "the limits", async || shaped().await && ceiling().await.is_some()).await;
+
+    // A running daemon may restore the shaper before the test has seen it missing.
+    let agent_pid = Pid::from_raw(agent.0.id().try_into().unwrap());
+    kill(agent_pid, Signal::SIGSTOP).unwrap();
     run(&namespace, "tc qdisc del dev eth0 root");
     assert!(!shaped().await);
+    kill(agent_pid, Signal::SIGCONT).unwrap();
     is_restored(&machine, "the pod's shaper", shaped).await;
+
     if !support::userspace() {
         let policed = async || !host.policing_rates(end).await.unwrap().is_empty();
         assert!(policed().await);
