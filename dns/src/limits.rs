@@ -6,8 +6,10 @@ use std::time::Instant;
 use runtime::kube::TokenBucket;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-const QUERIES_PER_SECOND: f64 = 500.0;
-const BURST: f64 = 2000.0;
+/// The queries per second of a routed tenant, and those of a network that has a server to itself.
+pub(crate) const SHARED_SERVER: f64 = 500.0;
+pub(crate) const OWN_SERVER: f64 = 5000.0;
+const BURST_SECONDS: f64 = 4.0;
 /// CoreDNS forwards 1,000 queries at a time by default, and a tenant can make its own wait for a silent server.
 pub(crate) const FORWARDED: usize = 64;
 const UNANSWERED: usize = 512;
@@ -16,7 +18,7 @@ const CONNECTIONS: usize = 128;
 const WARNINGS_PER_SECOND: f64 = 1.0 / 60.0;
 
 pub(crate) struct Limits {
-    namespace: String,
+    pub(crate) namespace: String,
     started: Instant,
     queries: Mutex<TokenBucket>,
     warnings: Mutex<TokenBucket>,
@@ -27,11 +29,11 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    pub(crate) fn new(namespace: &str) -> Self {
+    pub(crate) fn new(namespace: &str, queries_per_second: f64) -> Self {
         Self {
             namespace: namespace.to_owned(),
             started: Instant::now(),
-            queries: Mutex::new(TokenBucket::new(QUERIES_PER_SECOND, BURST)),
+            queries: Mutex::new(TokenBucket::new(queries_per_second, queries_per_second * BURST_SECONDS)),
             warnings: Mutex::new(TokenBucket::new(WARNINGS_PER_SECOND, 1.0)),
             unanswered: Arc::new(Semaphore::new(UNANSWERED)),
             connections: Arc::new(Semaphore::new(CONNECTIONS)),

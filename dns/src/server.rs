@@ -6,13 +6,16 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, ResponseCode};
-use hickory_proto::rr::RecordType;
+use hickory_proto::rr::rdata::PTR;
+use hickory_proto::rr::{Name, RData, Record, RecordType};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use crate::directory::{Directory, Index, Service, Slice};
 use crate::tenants::{Tenant, Tenants};
 use crate::upstream::{Transport, Upstream, read_message, write_message};
+use crate::view::Verdict;
 
 /// Longer queries are dropped.
 const LONGEST_QUERY: usize = 1232;
@@ -22,13 +25,23 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(7);
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(100);
+/// The lifetime of its own records in seconds, which is CoreDNS's default.
+const TTL: u32 = 5;
 
 pub(crate) struct Server {
     pub(crate) upstream: Upstream,
     pub(crate) tenants: watch::Receiver<Tenants>,
+    pub(crate) services: watch::Receiver<Index<Service>>,
+    pub(crate) slices: watch::Receiver<Index<Slice>>,
 }
 
 impl Server {
+    fn with_directory<T>(&self, read: impl FnOnce(&Directory<'_>) -> T) -> T {
+        let services = self.services.borrow();
+        let slices = self.slices.borrow();
+        read(&Directory { domain: &self.upstream.domain, services: &services, slices: &slices })
+    }
+
     /// An unknown client gets no answer. A new tenant's resolver then asks again, which it would not after a refusal.
     fn tenant(&self, client: SocketAddr) -> Option<Arc<Tenant>> {
         self.tenants.borrow().find(client.ip())
@@ -92,38 +105,61 @@ impl Server {
             [question] if matches!(question.query_type, RecordType::AXFR | RecordType::IXFR) => {
                 ResponseCode::Refused
             }
-            // A resolver gives up its search list after any other error.
-            [question] if !tenant.view.shows(&self.upstream.domain, &question.name) => ResponseCode::NXDomain,
-            [_] => match self.forward(tenant, &query, bytes, transport).await {
-                Ok(answer) => return Ok(answer),
-                Err(error) => {
-                    tracing::debug!(
-                        "failed to forward a query of namespace {}: {error}",
-                        tenant.view.namespace
-                    );
-                    ResponseCode::ServFail
-                }
+            [question] => match self.with_directory(|it| tenant.view.decide(it, &question.name)) {
+                // A resolver gives up its search list after any other error.
+                Verdict::Hidden => ResponseCode::NXDomain,
+                Verdict::Names(names) => return reverse_answer(query, names, transport),
+                Verdict::Forward => match self.forward(tenant, &query, bytes, transport).await {
+                    Ok((_, answer)) => return Ok(answer),
+                    Err(error) => {
+                        let namespace = &tenant.limits.namespace;
+                        tracing::debug!("failed to forward a query of namespace {namespace}: {error}");
+                        ResponseCode::ServFail
+                    }
+                },
+                // Any difference between failures would tell whether another tenant has the address.
+                Verdict::ForwardReverse => match self.forward(tenant, &query, bytes, transport).await {
+                    Ok((has_records, answer)) if has_records => return Ok(answer),
+                    _ => ResponseCode::NXDomain,
+                },
             },
             _ => ResponseCode::FormErr,
         };
         Ok(empty_answer(query, code).to_vec()?)
     }
 
+    /// Returns whether the answer has records, and its bytes.
     async fn forward(
         &self,
         tenant: &Tenant,
         query: &Message,
         bytes: &[u8],
         transport: Transport,
-    ) -> Result<Vec<u8>> {
+    ) -> Result<(bool, Vec<u8>)> {
         let _turn = timeout(QUEUE_TIMEOUT, tenant.limits.forwarded.acquire()).await??;
         let bytes =
             timeout(ANSWER_TIMEOUT, self.upstream.ask(bytes, transport, query.max_payload())).await??;
 
         let mut answer = Message::from_vec(&bytes)?;
-        let is_changed = tenant.view.filter(&self.upstream.domain, &mut answer);
-        Ok(if is_changed { answer.to_vec()? } else { bytes })
+        let is_changed = self.with_directory(|directory| tenant.view.filter(directory, &mut answer));
+        Ok((!answer.answers.is_empty(), if is_changed { answer.to_vec()? } else { bytes }))
     }
+}
+
+/// The answer to a reverse lookup of an address that has these names.
+fn reverse_answer(query: Message, names: Vec<Name>, transport: Transport) -> Result<Vec<u8>> {
+    let longest = usize::from(query.max_payload());
+    let mut answer = empty_answer(query, ResponseCode::NoError);
+    answer.metadata.authoritative = true;
+
+    if let Some(question) = answer.queries.first().filter(|it| it.query_type == RecordType::PTR).cloned() {
+        let record = |name| Record::from_rdata(question.name.clone(), TTL, RData::PTR(PTR(name)));
+        answer.add_answers(names.into_iter().map(record));
+    }
+
+    let bytes = answer.to_vec()?;
+    let fits = matches!(transport, Transport::Tcp) || bytes.len() <= longest;
+    Ok(if fits { bytes } else { answer.truncate().to_vec()? })
 }
 
 fn empty_answer(query: Message, code: ResponseCode) -> Message {
@@ -138,11 +174,10 @@ fn empty_answer(query: Message, code: ResponseCode) -> Message {
 #[cfg(test)]
 mod tests {
     use hickory_proto::op::Query;
-    use hickory_proto::rr::Name;
 
     use super::*;
-    use crate::limits::{FORWARDED, Limits};
-    use crate::view::View;
+    use crate::limits::{FORWARDED, Limits, SHARED_SERVER};
+    use crate::view::{Grants, View};
 
     fn query(name: &str) -> Vec<u8> {
         let mut message = Message::query();
@@ -161,8 +196,12 @@ mod tests {
     async fn unanswered_queries_hold_up_only_their_own_tenant() {
         let bind = async |ip: &str| UdpSocket::bind((ip, 0)).await.unwrap();
         let tenant = |block: &str, namespace: &str| {
-            let view = View { namespace: namespace.into(), settings: Arc::default() };
-            (block.parse().unwrap(), Arc::new(Tenant { view, limits: Arc::new(Limits::new(namespace)) }))
+            let view =
+                View { namespaces: [namespace.into()].into(), grants: Arc::new(Grants::new(&[], true)) };
+            (
+                block.parse().unwrap(),
+                Arc::new(Tenant { view, limits: Arc::new(Limits::new(namespace, SHARED_SERVER)) }),
+            )
         };
         let cluster_dns = bind("127.0.0.1").await;
         let socket = bind("127.0.0.1").await;
@@ -174,7 +213,9 @@ mod tests {
         let (_sender, tenants) = watch::channel(Tenants(
             [tenant("127.0.1.0/24", "noisy"), tenant("127.0.2.0/24", "quiet")].into(),
         ));
-        tokio::spawn(Arc::new(Server { upstream, tenants }).serve_udp(socket));
+        let services = watch::channel(Index::new()).1;
+        let slices = watch::channel(Index::new()).1;
+        tokio::spawn(Arc::new(Server { upstream, tenants, services, slices }).serve_udp(socket));
 
         let noisy = bind("127.0.1.9").await;
         for number in 0..FORWARDED + 20 {

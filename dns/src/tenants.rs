@@ -1,12 +1,12 @@
-//! Which tenant has which addresses, from the Subnets and IPPools of routed classes.
+//! Which tenant has which addresses. Routed classes have them in their Subnets and IPPools.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use crds::routed::{self, Record};
 use crds::{IpPool, Subnet, keys};
 use futures::StreamExt;
@@ -14,23 +14,14 @@ use ipnet::IpNet;
 use kube::runtime::reflector::{self, Store};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, Resource, ResourceExt};
-use runtime::kube::Timeouts;
 use serde::de::DeserializeOwned;
 use tokio::sync::{Notify, watch};
 
-use crate::limits::Limits;
-use crate::view::View;
+use crate::limits::{self, Limits};
+use crate::view::{Grants, View};
 
 /// Each new pod changes a status, so changes gather for this long. A first pod takes longer to start.
 const GATHER: Duration = Duration::from_millis(100);
-const TIMEOUTS: Timeouts = Timeouts {
-    connect: Duration::from_secs(5),
-    keepalive_idle: Duration::from_secs(5),
-    keepalive_interval: Duration::from_secs(3),
-    keepalive_retries: 3,
-    user_timeout: Duration::from_secs(15),
-    pool_idle: Duration::from_secs(60),
-};
 
 pub(crate) struct Tenant {
     pub(crate) view: View,
@@ -43,6 +34,16 @@ pub(crate) struct Tenant {
 pub(crate) struct Tenants(pub(crate) BTreeMap<IpNet, Arc<Tenant>>);
 
 impl Tenants {
+    /// The network of a service link, which has the server to itself.
+    pub(crate) fn only(view: View) -> Self {
+        let name = view.namespaces.first().map_or("", String::as_str);
+        let limits = Arc::new(Limits::new(name, limits::OWN_SERVER));
+        let tenant = Arc::new(Tenant { view, limits });
+
+        let families = [IpAddr::from(Ipv4Addr::UNSPECIFIED), Ipv6Addr::UNSPECIFIED.into()];
+        Self(families.map(|ip| (IpNet::new_assert(ip, 0), tenant.clone())).into())
+    }
+
     pub(crate) fn find(&self, client: IpAddr) -> Option<Arc<Tenant>> {
         let client = client.to_canonical();
         let (block, tenant) = self.0.range(..=IpNet::from(client)).next_back()?;
@@ -53,11 +54,13 @@ impl Tenants {
     fn updated(&self, segments: &Store<Subnet>, blocks: &Store<IpPool>) -> Self {
         let settings_of = |segment: &Arc<Subnet>| {
             let record = Record::parse(segment.annotations().get(keys::ROUTED_SETTINGS).map(String::as_str));
-            (segment.name_any(), Arc::new(record.settings))
+            let routed = record.settings;
+            let outside_names = routed.dns.outside_names.unwrap_or(routed.nat_outgoing);
+            (segment.name_any(), Arc::new(Grants::new(&routed.shared_services, outside_names)))
         };
         let settings: BTreeMap<_, _> = segments.state().iter().map(settings_of).collect();
         let mut limits: BTreeMap<_, _> =
-            self.0.values().map(|it| (it.view.namespace.clone(), it.limits.clone())).collect();
+            self.0.values().map(|it| (it.limits.namespace.clone(), it.limits.clone())).collect();
 
         let mut tenants = BTreeMap::new();
         for pool in blocks.state() {
@@ -68,8 +71,10 @@ impl Tenants {
             let Some(namespace) = pool.spec.namespaces.first() else { continue };
 
             let cidrs: Vec<IpNet> = pool.spec.ips.iter().filter_map(|text| text.parse().ok()).collect();
-            let limits = limits.entry(namespace.clone()).or_insert_with(|| Arc::new(Limits::new(namespace)));
-            let view = View { namespace: namespace.clone(), settings: settings.clone() };
+            let limits = limits
+                .entry(namespace.clone())
+                .or_insert_with(|| Arc::new(Limits::new(namespace, limits::SHARED_SERVER)));
+            let view = View { namespaces: [namespace.clone()].into(), grants: settings.clone() };
             let tenant = Arc::new(Tenant { view, limits: limits.clone() });
             tenants.extend(cidrs.into_iter().map(|cidr| (cidr, tenant.clone())));
         }
@@ -78,12 +83,10 @@ impl Tenants {
 }
 
 /// Returns once all tenants are known. While the API server is down, the last ones stay.
-pub(crate) async fn follow() -> Result<watch::Receiver<Tenants>> {
-    let config = kube::Config::infer().await.context("failed to load the API server configuration")?;
-    let client = runtime::kube::connect(&config, TIMEOUTS, |http| http)?;
+pub(crate) async fn follow(client: &Client) -> Result<watch::Receiver<Tenants>> {
     let changed = Arc::new(Notify::new());
-    let segments = store(&client, &changed);
-    let blocks = store(&client, &changed);
+    let segments = store(client, &changed);
+    let blocks = store(client, &changed);
     tokio::try_join!(segments.wait_until_ready(), blocks.wait_until_ready())?;
 
     let (sender, receiver) = watch::channel(Tenants::default().updated(&segments, &blocks));
@@ -113,9 +116,7 @@ where
         while let Some(event) = events.next().await {
             changed.notify_one();
             if let Err(error) = event {
-                // A growing pause would leave new tenants without DNS after an outage.
-                tracing::warn!("cannot watch {}: {error}", K::plural(&()));
-                tokio::time::sleep(Duration::from_secs(1)).await;
+                crate::api::pause_after::<K>(error).await;
             }
         }
     });

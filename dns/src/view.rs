@@ -1,46 +1,116 @@
 //! The names that a tenant may see.
 
-use std::net::IpAddr;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crds::spec::Routed;
 use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::{Name, RData, Record};
 
+use crate::directory::{Directory, SYSTEM_NAMESPACE};
+
+/// The most aliases that one lookup may pass. CoreDNS gives up after seven.
+const MOST_ALIASES: usize = 16;
+
 pub(crate) struct View {
-    pub(crate) namespace: String,
-    pub(crate) settings: Arc<Routed>,
+    pub(crate) namespaces: BTreeSet<String>,
+    pub(crate) grants: Arc<Grants>,
+}
+
+/// What a tenant sees beyond its own namespaces.
+pub(crate) struct Grants {
+    /// The namespace and name of each shared Service.
+    shared: Vec<(String, String)>,
+    outside_names: bool,
+}
+
+impl Grants {
+    pub(crate) fn new(shared_services: &[String], outside_names: bool) -> Self {
+        let shared = shared_services.iter().filter_map(|entry| entry.trim().split_once('/'));
+        Self {
+            shared: shared.map(|(namespace, name)| (namespace.into(), name.into())).collect(),
+            outside_names,
+        }
+    }
+}
+
+/// What becomes of a question.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Verdict {
+    /// The name does not exist for the tenant, and the cluster's DNS never sees it.
+    Hidden,
+    /// It is a reverse lookup of an address with these names. The cluster's DNS would pass an unknown address on to
+    /// outside servers, and add the names of other tenants that have the same one.
+    Names(Vec<Name>),
+    Forward,
+    /// It is a reverse lookup that only an outside server can answer.
+    ForwardReverse,
 }
 
 impl View {
-    /// `domain` is the cluster's.
-    pub(crate) fn shows(&self, domain: &Name, name: &Name) -> bool {
-        if !domain.zone_of(name) {
-            return self.settings.dns.outside_names != Some(false) || is_private_reverse(name);
+    /// The namespaces in which the tenant can see any name.
+    pub(crate) fn visible_namespaces(&self) -> BTreeSet<&str> {
+        let shared = self.grants.shared.iter().map(|(namespace, _)| namespace);
+        self.namespaces.iter().chain(shared).map(String::as_str).chain([SYSTEM_NAMESPACE]).collect()
+    }
+
+    pub(crate) fn decide(&self, directory: &Directory<'_>, name: &Name) -> Verdict {
+        if !is_reverse(name) {
+            return if self.shows_with_aliases(directory, name) { Verdict::Forward } else { Verdict::Hidden };
         }
 
-        let name = name.to_lowercase();
-        let labels: Vec<&[u8]> = name.iter().rev().skip(domain.iter().count()).collect();
-        match labels[..] {
-            [b"svc" | b"pod", namespace, ..] if namespace == self.namespace.as_bytes() => true,
-            [b"svc", namespace, service, ..] => self.shares(namespace, Some(service)),
-            [b"svc", namespace] => self.shares(namespace, None),
-            [b"pod", _, ..] => false,
+        let mut names = BTreeSet::new();
+        if let Some(address) =
+            name.parse_arpa_name().ok().filter(|net| net.prefix_len() == net.max_prefix_len())
+        {
+            let all =
+                self.visible_namespaces().into_iter().flat_map(|it| directory.names_of(address.addr(), it));
+            names.extend(all.filter(|name| self.shows(directory, name)));
+        }
+        match names.is_empty() {
+            false => Verdict::Names(names.into_iter().collect()),
+            true if self.grants.outside_names => Verdict::ForwardReverse,
+            true => Verdict::Hidden,
+        }
+    }
+
+    /// Whether a name is shown, and so is each name that the cluster's DNS would look up for it.
+    fn shows_with_aliases(&self, directory: &Directory<'_>, name: &Name) -> bool {
+        let mut pending = vec![name];
+        let mut seen = BTreeSet::new();
+        while let Some(name) = pending.pop() {
+            if !self.shows(directory, name) || is_reverse(name) || seen.len() > MOST_ALIASES {
+                return false;
+            }
+            pending.extend(directory.aliases(name).into_iter().filter(|target| seen.insert(*target)));
+        }
+        true
+    }
+
+    fn shows(&self, directory: &Directory<'_>, name: &Name) -> bool {
+        let Some(path) = directory.path(name) else { return self.grants.outside_names };
+
+        match path.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+            ["svc" | "pod", namespace, ..] if self.namespaces.contains(namespace) => true,
+            // Configurations of nginx name it as their resolver. This server answers at its addresses.
+            ["svc", namespace, service]
+                if directory.service(namespace, service).is_some_and(|it| it.is_cluster_dns) =>
+            {
+                true
+            }
+            ["svc", namespace, service, ..] => self.shares(namespace, Some(service)),
+            ["svc", namespace] => self.shares(namespace, None),
+            ["pod", _, ..] => false,
             _ => true,
         }
     }
 
     /// Whether a Service is shared, or any of a namespace.
-    fn shares(&self, namespace: &[u8], service: Option<&[u8]>) -> bool {
-        let mut shared =
-            self.settings.shared_services.iter().filter_map(|entry| entry.trim().split_once('/'));
-        shared.any(|(home, name)| {
-            home.as_bytes() == namespace && service.is_none_or(|it| it == name.as_bytes())
-        })
+    fn shares(&self, namespace: &str, service: Option<&str>) -> bool {
+        self.grants.shared.iter().any(|(home, name)| home == namespace && service.is_none_or(|it| it == name))
     }
 
-    /// Removes what an ExternalName or a reverse lookup would tell about hidden names. Returns whether it changed anything.
-    pub(crate) fn filter(&self, domain: &Name, answer: &mut Message) -> bool {
+    /// Removes what an outside alias or a reverse lookup would tell about hidden names. Returns whether it changed anything.
+    pub(crate) fn filter(&self, directory: &Directory<'_>, answer: &mut Message) -> bool {
         let is_shown = |record: &Record| {
             let target = match &record.data {
                 RData::CNAME(alias) => Some(&alias.0),
@@ -48,7 +118,7 @@ impl View {
                 RData::SRV(service) => Some(&service.target),
                 _ => None,
             };
-            self.shows(domain, &record.name) && target.is_none_or(|name| self.shows(domain, name))
+            self.shows(directory, &record.name) && target.is_none_or(|name| self.shows(directory, name))
         };
         if answer.answers.iter().chain(&answer.additionals).all(is_shown) {
             return false;
@@ -65,31 +135,80 @@ impl View {
     }
 }
 
-/// Whether it is the reverse name of an address for which no public server is responsible.
-fn is_private_reverse(name: &Name) -> bool {
-    name.parse_arpa_name().is_ok_and(|net| match net.addr() {
-        // 100.64.0.0/10 is private too.
-        IpAddr::V4(ip) => ip.is_private() || matches!(ip.octets(), [100, 64..128, ..]),
-        IpAddr::V6(ip) => ip.is_unique_local(),
-    })
+fn is_reverse(name: &Name) -> bool {
+    let name = name.to_lowercase();
+    let mut labels = name.iter().rev();
+    matches!((labels.next(), labels.next()), (Some(b"arpa"), Some(b"in-addr" | b"ip6")))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::net::IpAddr;
+
     use hickory_proto::rr::rdata::{A, CNAME, PTR};
     use rstest::rstest;
 
     use super::*;
+    use crate::directory::{Endpoint, Index, Service, Slice};
 
     fn name(text: &str) -> Name {
         Name::from_ascii(text).unwrap()
     }
 
     fn view(outside_names: bool) -> View {
-        let mut settings = Routed::default();
-        settings.shared_services = vec!["default/kubernetes".into()];
-        settings.dns.outside_names = Some(outside_names);
-        View { namespace: "acme".into(), settings: Arc::new(settings) }
+        let grants = Grants::new(&["default/kubernetes".into()], outside_names);
+        View { namespaces: ["acme".into()].into(), grants: Arc::new(grants) }
+    }
+
+    fn with_directory<T>(read: impl FnOnce(&Directory<'_>) -> T) -> T {
+        let mut services = Index::new();
+        let mut add = |namespace: &str, name: &str, service| {
+            services.entry(namespace.into()).or_default().insert(name.into(), service);
+        };
+        let at = |ip: &str| Service { cluster_ips: vec![ip.parse().unwrap()], ..Service::default() };
+        add("default", "kubernetes", at("10.96.0.1"));
+        add("default", "other", at("10.96.0.2"));
+        add("globex", "web", at("10.96.0.3"));
+        add("kube-system", "kube-dns", Service { is_cluster_dns: true, ..at("10.96.0.10") });
+        for (alias, target) in [
+            ("to-shared", "kubernetes.default.svc.cluster.local."),
+            ("to-outside", "example.test."),
+            ("to-hidden", "web.globex.svc.cluster.local."),
+            ("to-missing", "missing.globex.svc.cluster.local."),
+            ("to-alias", "to-missing.acme.svc.cluster.local."),
+            ("to-reverse", "3.0.96.10.in-addr.arpa."),
+            ("to-itself", "to-itself.acme.svc.cluster.local."),
+        ] {
+            add("acme", alias, Service { alias: Some(name(target)), ..Service::default() });
+        }
+
+        // Both tenants have a pod with this address.
+        let slice = |namespace: &str| {
+            let endpoints = vec![Endpoint { ip: [10, 200, 0, 2].into(), hostname: None }];
+            (namespace.into(), [("web-1".into(), Slice { service: Some("web".into()), endpoints })].into())
+        };
+        let slices = ["acme", "globex"].map(slice).into();
+        read(&Directory { domain: &name("cluster.local."), services: &services, slices: &slices })
+    }
+
+    #[rstest]
+    #[case("10.96.0.1", Some("kubernetes.default.svc.cluster.local."))]
+    #[case("10.96.0.10", Some("kube-dns.kube-system.svc.cluster.local."))]
+    #[case("10.200.0.2", Some("10-200-0-2.web.acme.svc.cluster.local."))]
+    #[case("10.96.0.2", None)]
+    #[case("10.96.0.3", None)]
+    #[case("192.0.2.1", None)]
+    #[case("fd00::5ec:12e7", None)]
+    fn a_reverse_lookup_is_forwarded_only_with_outside_names(
+        #[case] ip: IpAddr,
+        #[case] known: Option<&str>,
+    ) {
+        let verdicts = [true, false].map(|outside| with_directory(|it| view(outside).decide(it, &ip.into())));
+        let expected = match known {
+            Some(known) => [(); 2].map(|()| Verdict::Names(vec![name(known)])),
+            None => [Verdict::ForwardReverse, Verdict::Hidden],
+        };
+        assert_eq!(verdicts, expected);
     }
 
     #[rstest]
@@ -98,8 +217,17 @@ mod tests {
     #[case("10-0-0-1.acme.pod.cluster.local.", true, true)]
     #[case("_https._tcp.kubernetes.default.svc.cluster.local.", true, true)]
     #[case("dns-version.cluster.local.", true, true)]
-    #[case("1.0.96.10.in-addr.arpa.", true, true)]
-    #[case("1.2.0.192.in-addr.arpa.", true, false)]
+    #[case("kube-dns.kube-system.svc.cluster.local.", true, true)]
+    #[case("10-16-0-2.kube-dns.kube-system.svc.cluster.local.", false, false)]
+    #[case("to-shared.acme.svc.cluster.local.", true, true)]
+    #[case("to-itself.acme.svc.cluster.local.", true, true)]
+    #[case("to-outside.acme.svc.cluster.local.", true, false)]
+    #[case("_http._tcp.TO-outside.acme.svc.cluster.local.", true, false)]
+    #[case("to-hidden.acme.svc.cluster.local.", false, false)]
+    #[case("to-missing.acme.svc.cluster.local.", false, false)]
+    #[case("to-alias.acme.svc.cluster.local.", false, false)]
+    #[case("to-reverse.acme.svc.cluster.local.", false, false)]
+    #[case("any.acme.svc.cluster.local.", false, false)]
     #[case("example.test.", true, false)]
     #[case("other.default.svc.cluster.local.", false, false)]
     #[case("web.globex.SVC.CLUSTER.local.", false, false)]
@@ -112,7 +240,8 @@ mod tests {
         #[case] usually: bool,
         #[case] without_outside_names: bool,
     ) {
-        let shown = [true, false].map(|outside| view(outside).shows(&name("cluster.local."), &name(text)));
+        let shown = [true, false]
+            .map(|outside| with_directory(|it| view(outside).decide(it, &name(text))) == Verdict::Forward);
         assert_eq!(shown, [usually, without_outside_names]);
     }
 
@@ -133,7 +262,7 @@ mod tests {
         ] {
             let mut answer = Message::query().into_response();
             answer.add_answers(records);
-            view(true).filter(&name("cluster.local."), &mut answer);
+            with_directory(|directory| view(true).filter(directory, &mut answer));
 
             assert_eq!(answer.answers.len(), left, "{answer}");
             assert_eq!(answer.metadata.response_code == ResponseCode::NXDomain, left == 0);
