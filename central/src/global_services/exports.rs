@@ -44,6 +44,28 @@ impl Export {
         }
     }
 
+    /// Leaves out what exceeds its room, beginning with the endpoints that are not imported yet.
+    fn shrink(&mut self, room: Size, imported: &Self, mut problem: Problem) {
+        let known: BTreeSet<_> =
+            imported.slices.iter().flat_map(|it| &it.endpoints).map(|it| it.address).collect();
+        let count_known =
+            |slice: &Slice| slice.endpoints.iter().filter(|it| known.contains(&it.address)).count();
+        self.slices.sort_by_cached_key(|slice| std::cmp::Reverse(count_known(slice)));
+        self.slices.truncate(room.slices);
+
+        let mut for_known = room.endpoints.min(self.slices.iter().map(|slice| count_known(slice)).sum());
+        let mut for_others = room.endpoints - for_known;
+        for slice in &mut self.slices {
+            Arc::make_mut(slice).endpoints.retain(|endpoint| {
+                let left = if known.contains(&endpoint.address) { &mut for_known } else { &mut for_others };
+                left.checked_sub(1).map(|rest| *left = rest).is_some()
+            });
+        }
+
+        problem.message = format!("the new endpoints of {} are left out: {}", self.cluster, problem.message);
+        self.problem = Some(problem);
+    }
+
     /// Makes all endpoints unready.
     pub(super) fn withdraw(&mut self) {
         for slice in &mut self.slices {
@@ -123,14 +145,24 @@ struct Size {
 }
 
 impl Size {
-    /// The size with one more export.
-    fn with(self, export: &Export, limit: Self, scope: &str) -> Result<Self, Problem> {
-        let exports = self.exports + 1;
-        let slices = self.slices + export.slices.len();
-        let endpoints =
-            self.endpoints + export.slices.iter().map(|slice| slice.endpoints.len()).sum::<usize>();
-        if exports <= limit.exports && slices <= limit.slices && endpoints <= limit.endpoints {
-            return Ok(Self { exports, slices, endpoints });
+    fn of(export: &Export) -> Self {
+        let endpoints = export.slices.iter().map(|slice| slice.endpoints.len()).sum();
+        Self { exports: 1, slices: export.slices.len(), endpoints }
+    }
+
+    fn combine(self, other: Self, operation: fn(usize, usize) -> usize) -> Self {
+        Self {
+            exports: operation(self.exports, other.exports),
+            slices: operation(self.slices, other.slices),
+            endpoints: operation(self.endpoints, other.endpoints),
+        }
+    }
+
+    /// The sum of both, if it is within a limit.
+    fn with(self, more: Self, limit: Self, scope: &str) -> Result<Self, Problem> {
+        let sum = self.combine(more, usize::saturating_add);
+        if sum.exports <= limit.exports && sum.slices <= limit.slices && sum.endpoints <= limit.endpoints {
+            return Ok(sum);
         }
 
         let message = format!(
@@ -141,26 +173,47 @@ impl Size {
     }
 }
 
-/// Refuses the youngest exports beyond the limits.
-pub(super) fn limit(exports: &mut Exports) {
+/// What a cluster's exports use of the limits.
+#[derive(Default)]
+struct Usage<'a> {
+    cluster: Size,
+    namespaces: BTreeMap<&'a str, Size>,
+}
+
+impl<'a> Usage<'a> {
+    fn add(&mut self, namespace: &'a str, size: Size) -> Result<(), Problem> {
+        let own = self.namespaces.entry(namespace).or_default();
+        let of_namespace = own.with(size, NAMESPACE_LIMIT, "namespace")?;
+        self.cluster = self.cluster.with(size, CLUSTER_LIMIT, "cluster")?;
+        *own = of_namespace;
+        Ok(())
+    }
+}
+
+/// Applies the limits. What is `imported` already keeps its room, and the rest goes to the oldest exports. A new export
+/// that does not fit is refused, and so is the growth of another.
+pub(super) fn limit(exports: &mut Exports, imported: &Exports) {
     let mut by_age: Vec<_> = exports.iter_mut().collect();
     by_age.sort_by_key(|(_, export)| export.as_ref().ok().map(|export| export.definition.created));
 
-    let mut cluster = Size::default();
-    let mut namespaces = BTreeMap::<&str, Size>::new();
+    let mut usage = Usage::default();
+    let mut rooms = BTreeMap::new();
+    for (key, entry) in &by_age {
+        let (Ok(export), Some(Ok(former))) = (&**entry, imported.get(*key)) else { continue };
+        let room = Size::of(export).combine(Size::of(former), usize::min);
+        if usage.add(&key.namespace, room).is_ok() {
+            rooms.insert(*key, (room, former));
+        }
+    }
+
     for (key, entry) in by_age {
         let Ok(export) = entry else { continue };
-        let namespace = namespaces.entry(&key.namespace).or_default();
-
-        match (
-            namespace.with(export, NAMESPACE_LIMIT, "namespace"),
-            cluster.with(export, CLUSTER_LIMIT, "cluster"),
-        ) {
-            (Ok(of_namespace), Ok(of_cluster)) => {
-                *namespace = of_namespace;
-                cluster = of_cluster;
-            }
-            (Err(problem), _) | (_, Err(problem)) => *entry = Err(problem),
+        let kept = rooms.get(key);
+        let room = kept.map(|(room, _)| *room).unwrap_or_default();
+        match (usage.add(&key.namespace, Size::of(export).combine(room, usize::saturating_sub)), kept) {
+            (Ok(()), _) => {}
+            (Err(problem), Some((room, former))) => export.shrink(*room, former, problem),
+            (Err(problem), None) => *entry = Err(problem),
         }
     }
 }

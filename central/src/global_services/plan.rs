@@ -32,7 +32,7 @@ pub(super) fn make(local: &Local, peers: &Peers, routing: &Routing) -> Plan {
     let mut by_service = BTreeMap::<Key, Vec<Export>>::new();
 
     let mut own = local.exports(routing);
-    exports::limit(&mut own);
+    exports::limit(&mut own, &local.imported_from(&routing.zone));
     for (key, export) in own {
         let invalid = export.as_ref().err().cloned();
         plan.verdicts.insert(key.clone(), Verdict { invalid, ..Verdict::default() });
@@ -81,8 +81,9 @@ fn of_peer(
         warnings.insert(format!("no route leads to the peer {name}; it needs that az-name, and auto-route"));
     }
 
-    let mut all = peer.exports(name).unwrap_or_else(|| local.imported_from(name));
-    exports::limit(&mut all);
+    let imported = local.imported_from(name);
+    let mut all = peer.exports(name).unwrap_or_else(|| imported.clone());
+    exports::limit(&mut all, &imported);
 
     let mut accepted = BTreeMap::new();
     for (key, export) in all {

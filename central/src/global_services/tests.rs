@@ -113,10 +113,35 @@ fn a_namespace_beyond_its_limit_loses_only_its_own_youngest_exports() {
         |namespace, number: u8| (Key::new(namespace, &format!("s{number}")), Ok(export("west", number, &[])));
     let mut all: Exports =
         (0..=100).map(|number| entry("noisy", number)).chain([entry("quiet", 200)]).collect();
-    exports::limit(&mut all);
+    exports::limit(&mut all, &Exports::new());
 
     all.retain(|_, export| export.is_err());
     assert_eq!(all.into_keys().collect::<Vec<_>>(), [Key::new("noisy", "s100")]);
+}
+
+#[test]
+fn an_older_export_that_grows_displaces_no_working_one() {
+    let entry = |name: &str, number: u8, size: u32| {
+        let mut export = export("west", number, &[]);
+        let endpoint = |host| Endpoint {
+            address: std::net::Ipv4Addr::from(host).into(),
+            hostname: None,
+            is_ready: true,
+        };
+        Arc::make_mut(&mut export.slices[0]).endpoints = (0..size).rev().map(endpoint).collect();
+        (Key::new("shop", name), Ok(export))
+    };
+    let imported: Exports = [entry("old", 1, 2), entry("young", 2, 5_000)].into();
+
+    for (size, kept) in [(5_000, 5_000), (5_001, 2)] {
+        let mut all: Exports = [entry("old", 1, size), entry("young", 2, 5_000)].into();
+        exports::limit(&mut all, &imported);
+
+        let [old, young] = ["old", "young"].map(|name| all[&Key::new("shop", name)].as_ref().ok().unwrap());
+        assert_eq!((young.slices[0].endpoints.len(), old.slices[0].endpoints.len()), (5_000, kept));
+        assert_eq!(old.problem.is_some(), kept == 2);
+        assert!(old.slices[0].endpoints.iter().any(|it| it.address.is_unspecified()));
+    }
 }
 
 #[test]
