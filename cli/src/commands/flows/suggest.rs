@@ -162,6 +162,8 @@ fn policies(
         }
         let mut metadata = json!({ "name": name, "namespace": namespace });
         if !enforce {
+            // Applying it must not put an enforced suggestion back into audit mode. No other name has a dot.
+            metadata["name"] = format!("{name}.audit").into();
             metadata["annotations"][crds::keys::AUDIT] = "true".into();
         }
         if needs.lax {
@@ -241,6 +243,10 @@ mod tests {
         batch.items.extend(flows);
         batch.node_ranges.push("100.64.0.0/16".into());
         let (policies, warnings) = policies("shop", &batch, &selectors::observed(&batch.items), false);
+        let (enforced, _) = super::policies("shop", &batch, &selectors::observed(&batch.items), true);
+        let names = [&policies, &enforced].map(|it| it[0]["metadata"]["name"].clone());
+        assert_eq!(names, ["deployment-db.audit", "deployment-db"]);
+
         let nodes = json!([{ "ipBlock": { "cidr": "100.64.0.0/16" } }]);
         let dns = &policies[0]["spec"]["egress"][0];
         assert_eq!(dns["to"][0]["podSelector"]["matchLabels"]["k8s-app"], "kube-dns");

@@ -80,19 +80,21 @@ fn protect(cluster: &Cluster, stranger: &PodView) -> Result<()> {
     let enforced = ko(cluster, &format!("flows suggest {own} --enforce"))?;
 
     api::apply(lab, &audited)?;
-    expect_warning(cluster, APP, "deployment-db", "audit mode")?;
+    expect_warning(cluster, APP, "deployment-db.audit", "audit mode")?;
     cluster.settle_flows()?;
     let ip = db.addresses[0];
     Host::pod(cluster, stranger)?
         .run(|| Ok(std::net::TcpStream::connect_timeout(&(ip, PORT).into(), Duration::from_secs(5))?))?;
-    let by_policy =
-        |it: &Flow| it.source.namespace == "stranger" && it.rule.name == "example-flows/deployment-db";
+    let by_policy = |it: &Flow| {
+        it.source.namespace == "stranger" && it.rule.name.starts_with("example-flows/deployment-db")
+    };
     let flow = expect_flow(cluster, &format!("{own} --verdict audited"), by_policy)?;
     ensure!(flow.source.pod.is_empty(), "another namespace's pod is named: {flow:?}");
     let others = flows(cluster, &format!("{own} --verdict audited"))?;
     ensure!(others.iter().all(by_policy), "the policies would deny {others:?}");
 
     api::apply(lab, &enforced)?;
+    api::apply(lab, &audited)?;
     blocked(cluster, &stranger.source(), &db.addresses, PORT)?;
     let flow = expect_flow(cluster, "-A --verdict denied", by_policy)?;
     ensure!(flow.source.pod == stranger.name, "{flow:?}");
