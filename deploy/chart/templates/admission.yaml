@@ -54,15 +54,38 @@ spec:
         (key in ['ovn.kubernetes.io/bgp', 'ovn.kubernetes.io/service_external_ip_from_subnet'] ||
         key.endsWith('.kubernetes.io/mirror')) &&
         variables.old.?metadata.?annotations[?key] != variables.new.?metadata.?annotations[?key])
+    - name: home
+      expression: dyn(namespaceObject).metadata
+    # The target of the new Service and that of the old one, each after a dot. It is empty for other types.
+    - name: aliases
+      expression: >-
+        [variables.new, variables.old].map(o, o.?spec.?type.orValue('') == 'ExternalName' ?
+        '.' + string(o.spec.?externalName.orValue('')).lowerAscii() : '')
+    # The controller writes the namespace's UID and then the domains, so a copy of the annotation grants nothing.
+    - name: recorded
+      expression: string(variables.home.?annotations[?'ovn.kubernetes.io/external_names'].orValue('')).split(',')
+    - name: aliasDomains
+      expression: >-
+        variables.recorded[0] == variables.home.uid ? variables.recorded.filter(entry, entry != variables.home.uid) :
+        [request.namespace + '.svc.cluster.local']
   validations:
+    # A pod on the host network bypasses every restriction.
     - expression: >-
-        variables.resource != 'services' ||
-        variables.new.?spec.?externalIPs.orValue([]).all(ip, ip in variables.old.?spec.?externalIPs.orValue([])) ||
-        variables.exempt
+        variables.resource != 'pods' || variables.subresource != '' || request.operation != 'CREATE' ||
+        variables.home.?labels[?'pod-security.kubernetes.io/enforce'].orValue('') in ['baseline', 'restricted']
       reason: Forbidden
-      message: >-
-        only a cluster administrator may add spec.externalIPs in a restricted namespace;
-        use a Service of type LoadBalancer
+      messageExpression: >-
+        'pods need Pod Security in a restricted namespace; run kubectl label --overwrite namespace ' +
+        request.namespace + ' pod-security.kubernetes.io/enforce=baseline'
+    # An Ingress controller would follow the alias to another tenant.
+    - expression: >-
+        variables.resource != 'services' || variables.aliases[0] in ['', variables.aliases[1]] ||
+        variables.aliasDomains.exists(domain, variables.aliases[0].endsWith('.' + domain) ||
+        variables.aliases[0].endsWith('.' + domain + '.')) || variables.exempt
+      reason: Forbidden
+      messageExpression: >-
+        'an ExternalName Service may lead only to own and shared Services and to the externalNameDomains of its ' +
+        'TenantNetworkClass in a restricted namespace; use a name at or below ' + variables.aliasDomains.join(', ')
     - expression: >-
         variables.resource != 'services' || variables.subresource != 'status' ||
         variables.new.?status == variables.old.?status || variables.exempt
@@ -206,5 +229,42 @@ metadata:
   name: weir-restricted-sizes
 spec:
   policyName: weir-restricted-sizes
+  validationActions: [Deny]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: weir-external-ips
+  annotations:
+    kubernetes.io/description: Keeps a namespace from taking over an outside address, which would also close it to all tenants
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    matchPolicy: Equivalent
+    objectSelector: {}
+    namespaceSelector: {}
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [CREATE, UPDATE]
+        resources: [services]
+        scope: Namespaced
+  validations:
+    - expression: >-
+        object.spec.?externalIPs.orValue([]).all(ip,
+        request.operation == 'UPDATE' && ip in oldObject.spec.?externalIPs.orValue([])) ||
+        (request.operation == 'CREATE' ? ['create'] : ['update', 'patch']).exists(verb,
+        authorizer.group('').resource('services').check(verb).allowed())
+      reason: Forbidden
+      message: >-
+        only a cluster administrator may add spec.externalIPs, in a restricted namespace or any other;
+        use a Service of type LoadBalancer
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: weir-external-ips
+spec:
+  policyName: weir-external-ips
   validationActions: [Deny]
 {{- end }}
