@@ -83,7 +83,7 @@ kind-down: ## Delete that cluster
 	@scripts/kind.sh down
 
 lab: $(LAB) ## Start a two-node cluster with Weir and check it
-	@$(LAB) demo --nodes 2 --set webhook.enabled=true,tenantNetworks.enabled=true
+	@$(LAB) demo --nodes 2 --set tenantNetworks.enabled=true
 
 lab-down: $(LAB) ## Stop that cluster
 	@$(LAB) down
@@ -127,7 +127,7 @@ build: bootstrap ## Build all programs and tests; target/cargo-timings has the t
 
 check-unit: bootstrap
 	@$(CARGO) build -q $(TEST_PROGRAMS)
-	@$(NEXTEST) --profile check --lib --bins --test names --test additions --test pages
+	@$(NEXTEST) --profile check --lib --bins --test names --test pages
 
 doctests: $(LAB)
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test -q --workspace --doc

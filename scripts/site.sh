@@ -8,7 +8,7 @@ mkdir -p $site/src
 
 # The site has the repository's layout, so that the same links work in both.
 cp -r --parents README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md docs examples deploy/chart/{values.yaml,monitoring} \
-  cni/by-hand.md {deploy,tests}/README.md tests/{bench,lab,released}/README.md tests/e2e/plan.txt $site/src
+  cni/by-hand.md {deploy,tests}/README.md tests/{bench,interfaces,lab}/README.md tests/e2e/plan.txt $site/src
 mv $site/src/docs/{book.toml,site.css} $site
 sed 's#](\.\./#](#; t; s#](#](docs/#' docs/SUMMARY.md >$site/src/SUMMARY.md
 rm $site/src/docs/SUMMARY.md

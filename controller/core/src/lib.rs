@@ -21,9 +21,7 @@
 //!
 //! Inside the core, import from `model::compiled`, `model::watched`, `model::projected`, `model::dependencies`,
 //! `compile::view` and `reconcile`. The paths `model::facts`, `model::objects`, `model::view`, `model::keys` and
-//! `compile::View` lead to the released types in `compat/`, which never change. An exhaustive type that is still
-//! `pub` in the core's modules serves both sides. Before it grows, copy it into `compat/` with `mirror_struct!`, as
-//! `PodView` shows.
+//! `compile::View` lead to the types in `compat/`, which the controller uses.
 
 pub mod model;
 

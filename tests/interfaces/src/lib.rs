@@ -1,9 +1,8 @@
 //! Lists Weir's interfaces, to record them at a release and to compare later versions with that record.
 
+pub mod annotations;
 pub mod commands;
-pub mod declarations;
 pub mod metrics;
-pub mod rust;
 pub mod schemas;
 
 use std::collections::BTreeSet;

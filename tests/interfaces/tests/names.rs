@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::Result;
-use released::{Entries, commands, metrics, repository, schemas, snapshot};
+use interfaces::{Entries, annotations, commands, metrics, repository, schemas, snapshot};
 
 fn programs() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_renew-snapshots").trim_end_matches("renew-snapshots"))
@@ -42,4 +42,14 @@ fn chart_values_are_kept() -> Result<()> {
 #[test]
 fn metric_names_are_kept() -> Result<()> {
     assert_kept("metrics.txt", &metrics::defined(&repository(), &snapshot("metrics.txt")?)?)
+}
+
+#[test]
+fn annotations_are_kept() -> Result<()> {
+    assert_kept("annotations.txt", &annotations::documented(&repository())?)
+}
+
+#[test]
+fn routes_are_kept() -> Result<()> {
+    assert_kept("routes.txt", &metrics::defined(&repository(), &snapshot("routes.txt")?)?)
 }

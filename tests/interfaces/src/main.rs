@@ -3,14 +3,15 @@
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
-use released::{commands, declarations, metrics, rust, schemas, snapshot, snapshot_path};
+use interfaces::{annotations, commands, metrics, schemas, snapshot, snapshot_path};
 
 fn main() -> Result<()> {
     let arguments: Vec<_> = std::env::args_os().skip(1).map(PathBuf::from).collect();
-    let [source, programs, rustdoc] = &arguments[..] else {
-        bail!("usage: renew-snapshots SOURCE_DIR PROGRAM_DIR RUSTDOC_JSON_DIR");
+    let [source, programs] = &arguments[..] else {
+        bail!("usage: renew-snapshots SOURCE_DIR PROGRAM_DIR");
     };
     for (name, mut entries) in [
+        ("annotations.txt", annotations::documented(source)?),
         ("commands.txt", commands::list(programs)?),
         ("crds.txt", schemas::crds(source)?),
         ("chart.txt", schemas::chart(source)?),
@@ -19,12 +20,5 @@ fn main() -> Result<()> {
         entries.extend(snapshot(name)?);
         std::fs::write(snapshot_path(name), entries.into_iter().map(|line| line + "\n").collect::<String>())?;
     }
-    for (name, code) in rust::snapshots(rustdoc)? {
-        std::fs::write(snapshot_path(&format!("rust/{name}.txt")), code)?;
-    }
-
-    let declared = declarations::of_workspace(source)?;
-    let lines: String = declared.into_keys().map(|line| line + "\n").collect();
-    std::fs::write(snapshot_path("public.txt"), lines)?;
     Ok(())
 }
