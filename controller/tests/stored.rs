@@ -73,15 +73,14 @@ fn rejects_new_connections(new: &Row, old: &Row) -> bool {
 /// Starts on a stored state and checks that no address changes. Returns the rows that were deleted
 /// without a successor.
 async fn open(state: &str, flags: &[&str]) -> (Rig, Controller, Vec<Arc<Row>>) {
-    open_with(state, flags, &[], "warn").await
+    open_with(state, flags, &[]).await
 }
 
-/// Like [`open`], with environment variables and the expected mode of `--vpc-namespaces`.
+/// Like [`open`], with environment variables.
 async fn open_with(
     state: &str,
     flags: &[&str],
     variables: &[(&str, &str)],
-    mode: &str,
 ) -> (Rig, Controller, Vec<Arc<Row>>) {
     let read = |file: &str| -> Value {
         let path = format!("{}/tests/stored/{state}/{file}.json", env!("CARGO_MANIFEST_DIR"));
@@ -99,7 +98,7 @@ async fn open_with(
     eventually("ready", async || controller.get("/readyz").await.0 == 200).await;
     rig.settled(&controller).await;
     let isolation = &controller.call("status", json!([])).await["core"]["isolation"];
-    assert_eq!(*isolation, json!({ "vpc_namespaces": mode, "warnings": [] }));
+    assert_eq!(*isolation, json!({ "vpc_namespaces": "enforce", "warnings": [] }));
     let now = |collection: &str, old: &Value| {
         rig.api.get(&format!("{collection}/{}", old["metadata"]["name"].as_str().unwrap())).unwrap()
     };
@@ -248,6 +247,18 @@ async fn storage_format_4_opens_whole() {
     assert_lab_opens_whole("weir-ea14a21f", "v0.3.0", &ready).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn storage_format_5_opens_whole() {
+    let ready = [
+        ("tenant-networks", 1),
+        ("tenant-network-classes", 2),
+        ("egress-ips", 1),
+        ("ippools", 4),
+        ("subnets", 10),
+    ];
+    assert_lab_opens_whole("weir-438b8984", "v0.4.0", &ready).await;
+}
+
 /// Opens the state of a dual-stack lab with flow records. `ready` has the number of objects of some kinds.
 async fn assert_lab_opens_whole(state: &str, tag: &str, ready: &[(&str, usize)]) {
     let flags = [
@@ -258,7 +269,7 @@ async fn assert_lab_opens_whole(state: &str, tag: &str, ready: &[(&str, usize)])
         &format!("--image=docker.io/weir/weir:{tag}"),
     ];
     let variables = [("WEIR_FLOWS", "true"), ("OVS_DATAPATH_TYPE", "netdev")];
-    let (rig, controller, deleted) = open_with(state, &flags, &variables, "enforce").await;
+    let (rig, controller, deleted) = open_with(state, &flags, &variables).await;
 
     assert!(deleted.is_empty(), "lost {deleted:#?}");
     assert_eq!(controller.call("verify", json!([])).await["differences"], 0);

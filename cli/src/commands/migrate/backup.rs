@@ -81,3 +81,26 @@ impl Backup {
         load().with_context(|| format!("failed to read {}", path.display()))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::plan::Plan;
+    use super::*;
+
+    #[test]
+    fn the_files_of_release_0_4_are_read_and_written_unchanged() {
+        let state = json!({
+            "namespace": "kube-system", "namespaceUid": "a", "northboundUuid": "b", "nodeCopy": "before-weir",
+            "step": "replace-databases", "rollbackStep": "restore-leftovers", "finished": false,
+        });
+        let plan = json!({
+            "values": {}, "release": "weir", "memberNodes": ["n1"], "wanted": [], "replaced": [], "leftovers": [],
+            "oldPermissions": [], "releaseRecords": [], "order": { "nodes-first": { "northd": "25.03" } },
+        });
+
+        assert_eq!(json!(State::deserialize(&state).unwrap()), state);
+        assert_eq!(json!(Plan::deserialize(&plan).unwrap()), plan);
+    }
+}

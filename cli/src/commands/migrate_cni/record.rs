@@ -135,3 +135,17 @@ impl Record {
         given.unwrap_or("01-kube-ovn.conflist")
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_record_of_release_0_4_is_read_and_written_unchanged() {
+        let stored = serde_json::json!({
+            "plugin": "K3s", "network": "cbr0", "release": "weir", "values": {}, "finalValues": {}, "allowed": ["vendor-objects"],
+            "phase": "Switching", "node": "n1", "replicas": { "uid": 2 }, "saved": "2026-12-01T00:00:00Z",
+        });
+        assert_eq!(serde_json::to_value(Record::deserialize(&stored).unwrap()).unwrap(), stored);
+    }
+}

@@ -88,3 +88,36 @@ pub(crate) fn without_domains(matching: &str) -> String {
     }
     plain
 }
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+    use serde_json::json;
+
+    use super::*;
+
+    /// Clusters have rows with these names, which are hashes of the types' serde forms.
+    #[test]
+    fn the_names_of_address_sets_stay() {
+        let selector = json!({ "matchLabels": { "app": "web" }, "matchExpressions": [{ "key": "tier", "operator": "DoesNotExist" }] });
+        let labels = Labels::from(&serde_json::from_value::<LabelSelector>(selector).unwrap());
+        let own = PodSelector {
+            scope: Scope::Namespace("shop".into()),
+            labels: labels.clone(),
+            ..PodSelector::all()
+        };
+        let others = PodSelector {
+            scope: Scope::Namespaces(labels.clone()),
+            providers: Some(["ovn".to_owned()].into()),
+            ..PodSelector::all()
+        };
+
+        assert_eq!(own.set_name(None), "ovn.sel.7b2e934cad4bf7d8cc6426cd");
+        assert_eq!(
+            others.with_port(&"http".into(), Protocol::Tcp).set_name(Some(8080)),
+            "ovn.sel.10cca7e6cb19bf4a956c69fd"
+        );
+        assert_eq!(labels.node_set_name(), "ovn.sel.nodes.a02afde7b60c7cdc90c7fdd8");
+        assert_eq!(digest(&Protocol::ALL), "7ca242f678b7077551759d7b");
+    }
+}

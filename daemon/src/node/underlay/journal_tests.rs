@@ -161,3 +161,21 @@ fn a_host_address_is_added_to_the_others() {
     let whole = load(&["10.9.0.99/24", "10.9.0.101/32"], &[]);
     assert_eq!(nets(&journal.next(&whole, BOOT).load.family(false)), ["10.9.0.99/24", "10.9.0.101/32"]);
 }
+
+#[test]
+fn an_entry_of_release_0_4_is_read_and_written_unchanged() {
+    let load = serde_json::json!({
+        "addresses": [{ "is": "192.0.2.10/24", "raw": "021800000000000008000100c000020a08000200c000020a" }],
+        "routes": [{ "is": "default via 192.0.2.1", "raw": "02000000fe0300010000000008000500c0000201" }],
+    });
+    let stored = serde_json::json!({
+        "nic": "eth2", "exchange": true, "moved": true, "load": load, "stale": load, "filling": true,
+        "make": { "kind": "vlan", "vlan": 7 }, "boot": "2f1c",
+        "settings": { "sysctls": { "ipv4/rp_filter": "2" }, "tx_checksum": true, "managed": true },
+        "vlans": { "100": { "name": "eth2.100", "mac": "02:00:00:00:00:01", "mtu": 1400, "alias": "storage", "load": load } },
+    });
+
+    let journal: Journal = serde_json::from_value(stored.clone()).unwrap();
+    assert_eq!(nets(&journal.load), ["192.0.2.10/24"]);
+    assert_eq!(serde_json::to_value(&journal).unwrap(), stored);
+}
