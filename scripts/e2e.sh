@@ -29,8 +29,6 @@ if [[ $suite =~ ^(network|netpol|cyclonus[12]|anp|cnp)$ ]]; then
   "$lab" --name "$name" demo --nodes 2
   "$lab" --name "$name" conformance --suite "$suite"
 elif [[ $suite == affinity ]]; then
-  # On the userspace datapath, only this OVN has affinity timeouts.
-  export WEIR_OVN=stable
   "$lab" --name "$name" demo --nodes 2 --kube-proxy none
   "$lab" --name "$name" conformance --focus 'session affinity timeout work for service with type clusterIP'
 elif [[ $suite == services || $suite == networking ]]; then

@@ -62,7 +62,7 @@ replace_northd() {
   rm "$output"/ovn-central_*.deb
   install --strip northd/ovn-northd /package/usr/bin/ovn-northd
   record_patches
-  sed -i '/^Version:/ s/$/+weir5/' /package/DEBIAN/control
+  sed -i '/^Version:/ s/$/+weir6/' /package/DEBIAN/control
   (cd /package && find usr -type f -exec md5sum {} + >DEBIAN/md5sums)
   dpkg-deb -Zgzip -z1 --build /package "$output"
 }

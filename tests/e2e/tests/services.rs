@@ -162,7 +162,8 @@ fn receiver(from: IpAddr, vip: IpAddr, servers: &[UdpSocket]) -> Result<usize> {
 fn udp_affinity_spreads_clients_survives_other_services_and_times_out(cluster: &Cluster) -> Result<()> {
     let namespace = Namespace::create(cluster, "sticky")?;
     let names = ["client", "other", "dns-1", "dns-2", "dns-3", "dns-4"];
-    let [client, _, backends @ ..] = start(&namespace, names.map(|name| (name, "n1", json!({}))))?;
+    let [client, _, backends @ ..] =
+        start(&namespace, names.map(|name| (name, "n1", json!({ crds::keys::PORT_SECURITY: "false" }))))?;
     let listen = || {
         let socket = UdpSocket::bind("[::]:53")?;
         socket.set_read_timeout(Some(Duration::from_millis(1)))?;
@@ -207,14 +208,6 @@ fn udp_affinity_spreads_clients_survives_other_services_and_times_out(cluster: &
     }
 
     let (vip, mut seen) = (sticky("dns", 1)?[0], BTreeSet::new());
-    // Later releases hash the client's address on this datapath. `make test-ovn` checks the timeout.
-    if !cluster.in_central(&["ovn-nbctl", "--version"])?.contains(" 25.03.") {
-        return eventually("the warning", || {
-            let events = cluster.kubectl(&["-n", "sticky", "events", "--for=service/dns"])?;
-            ensure!(events.contains("session affinity is a hash of the client IP"), "{events}");
-            Ok(())
-        });
-    }
     eventually("another backend after the timeout", || {
         std::thread::sleep(Duration::from_secs(3));
         seen.extend(receivers(&[client.address(vip.is_ipv4())?], vip)?);

@@ -11,7 +11,7 @@
 //! - suffix `-dns`: The cluster's DNS while a routed class exists. That class's switches have `weir_routed_dns_PROTO`
 //!   instead.
 //! - suffix `-retransmits`: The pods behind affinity Services, mapped to themselves, so that the userspace datapath
-//!   passes a retransmitted first packet. The kernel datapath has none.
+//!   passes a retransmitted first packet. The kernel datapath and the image's northd need none.
 //!
 //! A VIP that Kube-OVN wrote for a Service annotated `switch_lb_vip` or `router_lb_vip` is kept until a rule takes the
 //! Service over.
@@ -172,10 +172,18 @@ pub(super) fn is_ovn_26_03(view: &dyn View) -> bool {
     view.has_column("Logical_Switch_Port", "health_checks")
 }
 
-/// Whether OVN can remember each client's backend. With OVN 26.03, the userspace
-/// datapath drops every packet of the connection that it learns from.
+/// The option of `NB_Global` by which the image's northd says that session affinity drops no packet.
+pub(crate) const PASSES_FIRST_PACKET: &str = "affinity_passes_first_packet";
+
+/// Whether OVN drops the packet from which it learns a client's backend, as it does without the patch.
+pub(super) fn drops_first_packet(view: &dyn View) -> bool {
+    !view.stores().in_database(Table::NbGlobal, PASSES_FIRST_PACKET)
+}
+
+/// Whether OVN can remember each client's backend. With stock OVN 26.03, the userspace datapath drops every packet of
+/// the connection that it learns from.
 pub(super) fn learns_clients(view: &dyn View) -> bool {
-    view.config().userspace != Some(true) || !is_ovn_26_03(view)
+    view.config().userspace != Some(true) || !is_ovn_26_03(view) || !drops_first_packet(view)
 }
 
 /// The `selection_fields` that give each client one backend.

@@ -20,6 +20,7 @@ mod unreadable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::compile::balancer::PASSES_FIRST_PACKET;
 use crate::compile::{Compiler, policy};
 use crate::model::compiled::{EventFact, Facts, Fields, Keep, Kind, ObjectRef, RowKey, Table};
 use crate::model::config::Config;
@@ -247,6 +248,16 @@ impl Core {
                     if let Some(group) = policy::group_of_rule(&key.key) {
                         self.world.stores_mut().set_in_force(group, &key.key, self.commit.present(key));
                     }
+                }
+                Table::NbGlobal => {
+                    let is_set = self
+                        .commit
+                        .row(key)
+                        .and_then(|row| row.map_get("options", PASSES_FIRST_PACKET))
+                        .is_some();
+                    self.world
+                        .stores_mut()
+                        .set_in_database(&RowKey::new(Table::NbGlobal, PASSES_FIRST_PACKET), is_set);
                 }
                 Table::PortGroup => self.note_port_group(key),
                 Table::LogicalSwitch => self.world.switch_row(&key.key, self.commit.present(key)),

@@ -34,8 +34,8 @@ const SKIP: &[&str] = &[
     r"\[Disruptive\]",
 ];
 
-/// The spec that `services` leaves out. On the userspace datapath it passes only with OVN 25.03, where `scripts/e2e.sh`
-/// runs it as the suite `affinity`.
+/// The spec that `services` leaves out. Where affinity has no timeout it takes over 20 minutes to fail, so
+/// `scripts/e2e.sh` runs it as the suite `affinity`.
 const AFFINITY_TIMEOUT: &str = "session affinity timeout work for service with type clusterIP";
 
 /// A selection of specs.

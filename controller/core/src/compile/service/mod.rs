@@ -79,6 +79,7 @@ pub(super) fn compile(view: &dyn View, parsed: &Parsed<ServiceSpec>) -> Facts {
         .flat_map(|ip| spec.ports.iter().map(|port| SocketAddr::new(*ip, port.port)));
     let rule_vips: BTreeSet<SocketAddr> = rule_vips.collect();
     facts.keeps.extend(rule_vips.iter().map(|vip| Keep::Entry(Table::LoadBalancer, vip.to_string().into())));
+    super::aliases::report_stored(view, parsed, &mut facts);
     if spec.cluster_ips.is_empty() {
         return facts;
     }
@@ -232,6 +233,7 @@ impl Service<'_> {
                 if balancer.affinity.is_some()
                     && balancer.template.is_none()
                     && maybe_userspace
+                    && balancer::drops_first_packet(self.view)
                     && balancer::learns_clients(self.view)
                 {
                     self.pass_retransmits(&balancer, &targets, &backends);
@@ -243,7 +245,7 @@ impl Service<'_> {
         }
     }
 
-    /// OVN drops the packet from which it learns a client's backend. The userspace datapath translates
+    /// Stock OVN drops the packet from which it learns a client's backend. The userspace datapath translates
     /// its retransmissions before the affinity lookup, so OVN would learn from each one and drop it
     /// too. A VIP that maps the backend to itself takes them past that stage. Only the namespace's own pods
     /// get one, since any other address may be someone else's VIP.

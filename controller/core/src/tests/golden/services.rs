@@ -64,6 +64,20 @@ fn attached(bench: &Bench, switch: &str) -> usize {
 }
 
 #[test]
+fn a_northd_that_passes_first_packets_needs_no_rows_for_retransmissions() {
+    let mut bench = with_service();
+    add_backend(&mut bench, "ovn-default", "10.16.0.5");
+    edit(&mut bench, &service(), json!({ "spec": { "sessionAffinity": "ClientIP" } }));
+    let workaround = format!("{TCP}-retransmits");
+    assert!(bench.row("Load_Balancer", &workaround).is_some());
+
+    let option = ovsdb::Value::string_map([("affinity_passes_first_packet", "true")]);
+    bench.transact(&[ovsdb::Operation::mutate("NB_Global").insert_map("options", option).build()]);
+    bench.settle();
+    assert!(bench.row("Load_Balancer", &workaround).is_none());
+}
+
+#[test]
 fn the_kernel_datapath_loses_the_rows_for_retransmissions() {
     let mut bench = with_service();
     add_backend(&mut bench, "ovn-default", "10.16.0.5");
@@ -368,7 +382,7 @@ fn an_endpoint_that_is_not_the_namespaces_pod_gets_no_vip_and_no_traffic_if_rest
         served.len() == 1 && served[0].contains("10.96.0.9:80="),
         "only the port in force stays: {served:?}"
     );
-    assert!(bench.warned(&service(), &["--flow-budget"]));
+    assert!(bench.warned(&service(), &["--tenant-flow-budget"]));
 }
 
 #[test]
