@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 use crate::base::changes::Changes;
 use crate::host::hostnet::HostNet;
-use crate::kube::{Cluster, EventType, ObjectRef, Recorder};
+use crate::kube::{Cluster, EventType, ObjectRef, Recorder, annotate_node};
 use crate::node::init::NodeStatus;
 use crate::ovs::Ovs;
 
@@ -32,6 +32,19 @@ pub struct NodeContext {
 }
 
 impl NodeContext {
+    /// Sets an annotation of the Node, if it differs. The caller's next pass retries a failure.
+    pub(super) async fn annotate(&self, key: &str, value: &str) {
+        const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
+        if let Some(client) = &self.client
+            && let Some(node) = self.cluster.nodes.object(&self.node.as_str().into())
+            && node.annotation(key).unwrap_or_default() != value
+            && let Ok(Err(error)) =
+                tokio::time::timeout(TIMEOUT, annotate_node(client, &node.name, key, value)).await
+        {
+            tracing::warn!(%error, key, "failed to annotate the node; retrying");
+        }
+    }
+
     /// Logs a warning, and records it as an event of this node.
     pub(super) fn warn(&self, reason: &'static str, message: String) {
         tracing::warn!("{message}");

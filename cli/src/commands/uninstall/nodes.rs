@@ -17,7 +17,7 @@ use crate::util::output::say;
 const APP: &str = "weir-cleanup";
 
 /// The Node annotations that Weir writes. Those that users write stay.
-const ANNOTATIONS: [&str; 15] = [
+const ANNOTATIONS: [&str; 17] = [
     keys::ALLOCATED,
     keys::CHASSIS,
     keys::CIDR,
@@ -33,6 +33,8 @@ const ANNOTATIONS: [&str; 15] = [
     keys::PORT_NAME,
     keys::TUNNEL_IPS,
     keys::PROTECTED_IPS,
+    keys::HOST_NETWORKS,
+    keys::CONNTRACK_SIZE,
 ];
 
 pub(super) fn is_daemon(container: &Container) -> bool {

@@ -12,18 +12,17 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crds::keys::PROTECTED_IPS;
+use crds::keys::{HOST_NETWORKS, PROTECTED_IPS};
 use crds::protected::Protected;
 use tokio::sync::watch;
 
-use self::addresses::Names;
+use self::addresses::{Gathered, Names};
 use self::kubelet::Kubelet;
 use super::context::NodeContext;
 use super::pause;
-use crate::kube::annotate_node;
 
 const REFRESH: Duration = Duration::from_secs(5);
-/// The most entries of the annotation.
+/// The most entries of an annotation.
 const MAX_PUBLISHED: usize = 64;
 
 #[derive(Clone, Default, PartialEq)]
@@ -46,7 +45,7 @@ impl ApiPath {
         Self { known: watch::Sender::new(Known { servers: vec![server], ..Known::default() }), folder }
     }
 
-    /// Follows the addresses, and publishes them on the Node.
+    /// Follows the addresses, and publishes them and the node's networks on the Node.
     pub(crate) async fn follow(self, context: NodeContext) {
         let own = self.known.borrow().servers.clone();
         let mut names = Names::default();
@@ -57,10 +56,11 @@ impl ApiPath {
             servers.extend(kubelet.server().await);
             servers.dedup();
             match addresses::gather(&context, &servers, &mut names).await {
-                Ok(addresses) => {
+                Ok(Gathered { addresses, networks }) => {
                     let new = Known { servers, addresses };
                     self.known.send_if_modified(|known| std::mem::replace(known, new.clone()) != new);
-                    publish(&context, &new.addresses).await;
+                    publish(&context, PROTECTED_IPS, &new.addresses).await;
+                    publish(&context, HOST_NETWORKS, &networks).await;
                 }
                 Err(error) => tracing::warn!(%error, "failed to read the node's addresses and routes"),
             }
@@ -81,14 +81,7 @@ impl ApiPath {
     }
 }
 
-async fn publish(context: &NodeContext, addresses: &BTreeSet<Protected>) {
-    let text = Vec::from_iter(addresses.iter().take(MAX_PUBLISHED).map(Protected::to_string)).join(",");
-    if let Some(client) = &context.client
-        && let Some(node) = context.cluster.nodes.object(&context.node.as_str().into())
-        && node.annotation(PROTECTED_IPS).unwrap_or_default() != text
-        && let Ok(Err(error)) =
-            tokio::time::timeout(REFRESH, annotate_node(client, &node.name, PROTECTED_IPS, &text)).await
-    {
-        tracing::warn!(%error, "failed to publish the node's protected addresses; retrying");
-    }
+async fn publish(context: &NodeContext, key: &str, entries: &BTreeSet<impl ToString>) {
+    let entries: Vec<_> = entries.iter().take(MAX_PUBLISHED).map(ToString::to_string).collect();
+    context.annotate(key, &entries.join(",")).await;
 }

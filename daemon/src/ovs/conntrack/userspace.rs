@@ -25,6 +25,12 @@ pub(crate) async fn delete_flows(folder: &Path, mut stale: impl FnMut(&Flow) -> 
     Ok(())
 }
 
+/// The most entries that the table holds.
+pub(crate) async fn size(folder: &Path) -> anyhow::Result<u32> {
+    let socket = unixctl::socket_of(folder, "ovs-vswitchd")?;
+    Ok(unixctl::call(&socket, "dpctl/ct-get-maxconns", &[DATAPATH], TIMEOUT).await?.trim().parse()?)
+}
+
 /// The entries that are not opening or closing, with their marks. This datapath does not say whether UDP had a reply.
 pub(super) async fn open_flows(folder: &Path) -> anyhow::Result<Vec<(Flow, u32)>> {
     let socket = unixctl::socket_of(folder, "ovs-vswitchd")?;
