@@ -112,7 +112,7 @@ async fn real_a_spoofed_source_is_dropped() {
         json!({"metadata": {"name": "gateway", "annotations": opt_out},
             "spec": {"nodeName": "n-1", "restartPolicy": "Always"}, "status": {"phase": "Pending"}}),
     );
-    let controller = rig.start(&["--enable-port-security"]).await;
+    let controller = rig.start(&[]).await;
     let mut pods = Vec::new();
     for pod in ["secure", "peer", "gateway"] {
         pods.push(end(&format!("{pod}.shop"), &rig.routed(pod).await));

@@ -45,6 +45,20 @@ pub fn is_restricted(isolation: Option<&str>) -> bool {
     isolation.is_some_and(|level| level != "privileged")
 }
 
+/// Whether a label or annotation of a namespace that lacks [`ISOLATION_LABEL`] was meant to restrict it.
+///
+/// ```
+/// use crds::keys::resembles_restriction;
+/// assert!(resembles_restriction("ovn.kubernetes.io/isolaton", "restricted"));
+/// assert!(!resembles_restriction("example.com/isolation", "restricted"));
+/// ```
+pub fn resembles_restriction(key: &str, value: &str) -> bool {
+    let (prefix, name) = key.split_once('/').unwrap_or(("", key));
+    let is_like_ours = prefix.is_empty() || prefix.contains("ovn") || prefix.ends_with("kubernetes.io");
+    value.eq_ignore_ascii_case("restricted")
+        && (key.starts_with(PREFIX) || (is_like_ours && name == "isolation"))
+}
+
 /// Key of a node annotation or label about a provider network:
 /// `<network>.provider-network.kubernetes.io/<name>`.
 pub fn provider_network_key(network: &str, name: &str) -> String {
@@ -94,18 +108,18 @@ keys! {
     ///
     /// Stands for a field of SecurityGroup: `access.namespaces`
     GRANTED_NAMESPACES = "namespaces";
-    /// Stands for a field of Vpc (the default one): `access.vpcNamespaces`. The controller copies the field to the
-    /// annotation, without an event.
-    ///
-    /// Written on Vpc (the default one): [`enforce` or `warn`](../tasks/tenants.md#the-namespaces-of-a-vpc), which you
-    /// may change. It applies unless `--vpc-namespaces` is set.
+    /// Set on Vpc (the default one): Has no effect: [a Vpc's `namespaces`](../tasks/tenants.md#the-namespaces-of-a-vpc) is
+    /// always enforced.
     VPC_NAMESPACES = "vpc_namespaces";
-    /// Set on Pod, Namespace: [The most tracked connections](../tasks/tenants.md#connections-per-pod) of each pod.
+    /// Set on Pod, Namespace: [The most tracked connections](../tasks/tenants.md#connections) of each pod.
     CONNTRACK_LIMIT = "conntrack_limit";
     /// Written on Pod of a VpcDns: The content of
     /// [`/etc/vpc-dns/namespaces`](../tasks/vpc-dns.md#keeping-tenants-apart), which limits it to its VPC's namespaces.
     DNS_NAMESPACES = "dns_namespaces";
-    /// Written on Pod of a service link's DNS: Its Corefile.
+    /// Written on Namespace: Its UID, and the domains to which its [ExternalName
+    /// Services](../tasks/tenants.md#externalname-services) may lead.
+    EXTERNAL_NAMES = "external_names";
+    /// Written on Pod of a service link's DNS, by releases that ran CoreDNS there: Its Corefile.
     COREFILE = "corefile";
     /// Written on Subnet, IPPool: The [routed class](../tasks/routed-tenants.md) that it was generated for.
     ROUTED_CLASS_LABEL = "routed-class";
@@ -132,6 +146,11 @@ keys! {
     EGRESS_IP = "egress_ip";
     /// Written on Vip of an EgressIP: The MAC of the address's next hop, once the address is in effect.
     EGRESS_HOP = "egress_hop";
+    /// Written on EgressIP: Its addresses, which it asks for again after a [restore](../operations/restore.md).
+    EGRESS_ASSIGNED = "egress_assigned";
+    /// Written on Vpc, Namespace: The addresses of its router by external Subnet, or those of its TenantNetworks by
+    /// name, which they ask for again after a [restore](../operations/restore.md).
+    ROUTER_ADDRESSES = "router_addresses";
     /// Written on Vip of an EgressIP's next hop: The node that has the next hop.
     EGRESS_NODE = "egress_node";
     /// Written on Service `NAME-exported`: The exported Service whose pods it lists.
@@ -170,7 +189,7 @@ keys! {
     PROVIDER_NETWORK = "provider_network";
     /// Written on Pod: `veth-pair`, `offload-port` or `dpdk-port`.
     POD_NIC_TYPE = "pod_nic_type";
-    /// Set on Pod: `true` [binds the port to its addresses](../tasks/addresses.md#port-security).
+    /// Set on Pod: Whether the port is [bound to its addresses](../tasks/addresses.md#port-security), as it is for most pods.
     PORT_SECURITY = "port_security";
     /// Set on Pod: Further addresses that port security allows.
     PORT_VIPS = "port_vips";
@@ -237,6 +256,11 @@ keys! {
     ///
     /// See [`crate::protected`].
     PROTECTED_IPS = "protected_ips";
+    /// Written on Node: The CIDRs of up to 64 networks that it is attached to, which
+    /// [tenants do not reach](../tasks/service-links.md#outside-hosts).
+    HOST_NETWORKS = "host_networks";
+    /// Written on Node: The size of its conntrack table, of which [each tenant gets a share](../tasks/tenants.md#connections).
+    CONNTRACK_SIZE = "conntrack_size";
     /// Written on Node: The state of its [encrypted tunnels](../tasks/encryption.md), as JSON.
     IPSEC = "ipsec";
     /// Set on Secret `ovn-ipsec-ca`: Asks for a new CA for [IPsec](../tasks/encryption.md).

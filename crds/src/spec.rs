@@ -8,7 +8,7 @@ use std::ops::{Deref, DerefMut};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use crate::schema::derived;
 
@@ -21,16 +21,8 @@ pub struct Extended<B, A> {
     #[serde(flatten)]
     pub base: B,
     /// Weir's fields.
-    #[serde(flatten, deserialize_with = "added_or_default")]
+    #[serde(flatten, deserialize_with = "crate::unreadable::added_fields")]
     pub added: A,
-}
-
-/// The API server checks the types of added fields, but not in an object that it stored before the schema had them.
-/// Such an object must stay readable.
-fn added_or_default<'de, D: Deserializer<'de>, A: DeserializeOwned + Default>(
-    deserializer: D,
-) -> Result<A, D::Error> {
-    Ok(serde_json::from_value(serde_json::Value::deserialize(deserializer)?).unwrap_or_default())
 }
 
 impl<B, A> Extended<B, A> {
@@ -201,9 +193,13 @@ fields! {
         pub export_to: ExportClients,
         /// The DNS server. A Vpc has one if this is set, even to {}. A TenantNetwork has one unless its dns is false.
         pub dns: Option<LinkDns>,
-        /// Lets pods open connections to hosts outside the cluster, with the address of the link's node.
+        /// Lets pods open connections to public addresses, with the address of the link's node.
         pub nat_outgoing: bool,
-        /// Further destinations that natOutgoing does not reach, such as your internal networks.
+        /// The private ranges, networks of nodes and connected clusters that natOutgoing reaches too.
+        #[serde(rename = "privateCIDRs")]
+        #[schemars(length(max = 64))]
+        pub private_cidrs: Vec<String>,
+        /// Destinations that natOutgoing does not reach, even if they are public or in privateCIDRs.
         #[serde(rename = "blockedCIDRs")]
         #[schemars(length(max = 64))]
         pub blocked_cidrs: Vec<String>,
@@ -226,16 +222,16 @@ fields! {
 
     /// The DNS server of a link.
     pub struct LinkDns {
-        /// The nameservers in the pods' resolv.conf; the ClusterIPs of kube-system/kube-dns by default.
+        /// The nameservers in the pods' resolv.conf; those of the cluster's DNS and its node-local cache by default.
         #[schemars(length(max = 4))]
         pub addresses: Vec<String>,
-        /// The cluster's domain; cluster.local by default.
+        /// Not needed: the server detects the cluster's domain.
         pub cluster_domain: Option<String>,
-        /// The image of CoreDNS; that of the Deployment kube-system/coredns by default.
+        /// Not needed: the server runs from Weir's image.
         pub image: Option<String>,
-        /// Whether it resolves names outside the cluster; true by default.
+        /// Whether it resolves names outside the cluster; by default, if the network has a way out.
         pub outside_names: Option<bool>,
-        /// The number of its pods; 1 by default.
+        /// The number of its pods; 2 by default.
         #[schemars(range(min = 1, max = 16))]
         pub replicas: Option<i32>,
     }
@@ -257,9 +253,13 @@ fields! {
         /// The CIDRs from which the tenants' NodePorts and LoadBalancer addresses answer. It needs clients.hostNetwork.
         #[schemars(length(max = 64))]
         pub external_clients: Vec<String>,
-        /// Lets pods open connections to hosts outside the cluster, with the address of their node.
+        /// Lets pods open connections to public addresses, with the address of their node.
         pub nat_outgoing: bool,
-        /// Further destinations that natOutgoing does not reach, such as your internal networks.
+        /// The private ranges, networks of nodes and connected clusters that natOutgoing reaches too.
+        #[serde(rename = "privateCIDRs")]
+        #[schemars(length(max = 64))]
+        pub private_cidrs: Vec<String>,
+        /// Destinations that natOutgoing does not reach, even if they are public or in privateCIDRs.
         #[serde(rename = "blockedCIDRs")]
         #[schemars(length(max = 64))]
         pub blocked_cidrs: Vec<String>,
@@ -269,7 +269,7 @@ fields! {
 
     /// The DNS server of routed classes.
     pub struct RoutedDns {
-        /// Whether it resolves names outside the cluster for this class; true by default.
+        /// Whether it resolves names outside the cluster for this class; as natOutgoing by default.
         pub outside_names: Option<bool>,
         /// The number of its pods; 2 by default. The largest number of any class applies.
         #[schemars(range(min = 1, max = 64))]
@@ -294,7 +294,7 @@ fields! {
 
     /// Cluster-wide access settings.
     pub struct VpcAccess {
-        /// What happens to a pod whose VPC does not list its namespace: enforce refuses it, warn reports it.
+        /// Has no effect: a Vpc's namespaces is always enforced.
         #[schemars(extend("x-weir-keywords" = ["enforce", "warn"]))]
         pub vpc_namespaces: Option<String>,
     }

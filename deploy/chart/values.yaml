@@ -182,17 +182,14 @@ dpdk:
 
 # Deployment kube-ovn-controller.
 controller:
-  # Enforce AdminNetworkPolicy, BaselineAdminNetworkPolicy and ClusterNetworkPolicy. Their CRDs are not included.
-  adminPolicies: false
-  # enforce or warn: how a Vpc that lists its namespaces treats the others. Empty selects the mode recorded
-  # at the first start: enforce in a new cluster, warn in an upgraded or migrated one.
-  vpcNamespaces: ""
+  # Ignored: cluster-wide policies are enforced whenever their CRDs exist.
+  adminPolicies: true
   # For these four, null selects the controller's default and 0 means no limit.
   # Estimated OpenFlow flows per object, and per namespace.
   flowBudget: null
   namespaceFlowBudget: null
   namespaceChangeRate: null
-  # A lower budget for restricted namespaces, which bounds how long one of them can occupy a node.
+  # A lower budget for restricted namespaces, which bounds how long one of them can occupy a node. null is 8,000.
   tenantFlowBudget: null
   # Conntrack entries per pod.
   podConntrackLimit: null
@@ -221,7 +218,7 @@ agent:
   probeProxy: false
   # Serve NodePorts, LoadBalancers and the nodes' own clients, so that kube-proxy is not needed. Needs apiServer.host.
   kubeProxyReplacement: false
-  # The DNS servers that pods use, for policies with domain names. Empty selects the Service labelled k8s-app=kube-dns.
+  # The DNS servers that pods use, for tenants and for policies with domain names. Empty selects the Service labelled k8s-app=kube-dns.
   clusterDNS: []
   # The least time in seconds for which such a policy allows an address, for clients that cache beyond the TTL.
   domainMinTTL: 0
@@ -280,10 +277,10 @@ flows:
 
 # The admission webhook, which refuses bad objects and keeps pods on the nodes that have their networks.
 webhook:
-  enabled: false
+  enabled: true
   # The API server must reach this port on the controllers' nodes.
   port: 10662
-  # direct: the API server calls the leading controller's address. service: it calls a Service, as Konnectivity requires.
+  # The route that is tried first. direct: the API server calls the leading controller's address. service: it calls a Service.
   route: direct
   # any: warn about a missing reference, and about deleting an object that is in use. strict: refuse both.
   # Empty keeps what the cluster's webhook does, and selects any for a new one.
@@ -292,7 +289,9 @@ webhook:
 hooks:
   # Run `weir upgrade` with every upgrade and rollback, which restarts Open vSwitch node by node if ovs-ovn changed.
   upgrade: true
-  # How many nodes it restarts at a time.
+  # The changes to a running cluster's traffic that you accept, as the check before an upgrade names them.
+  allow: []
+  # How many nodes `weir upgrade` restarts at a time.
   parallel: 1
   # Make Helm wait until it has finished.
   wait: false

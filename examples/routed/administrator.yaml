@@ -12,7 +12,7 @@ spec:
     # Adapt: ranges that nothing else uses. A single-stack cluster uses only that of its family.
     cidrs: [10.176.0.0/12, "fd00:10:176::/64"]
     sharedServices: [default/kubernetes]
-    # Pods reach hosts outside the cluster. List those that they must not reach in blockedCIDRs.
+    # Pods reach the internet. List the private ranges that they may reach too in privateCIDRs.
     natOutgoing: true
     clients:
       # Adapt: the namespaces of your Ingress controller, of Prometheus and of operators.

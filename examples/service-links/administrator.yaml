@@ -12,7 +12,7 @@ spec:
   allowedCIDRs: [10.200.0.0/13, "fd00:10:200::/40"]
   serviceLink:
     sharedServices: [default/kubernetes]
-    # Pods reach hosts outside the cluster. List those that they must not reach in blockedCIDRs.
+    # Pods reach the internet. List the private ranges that they may reach too in privateCIDRs.
     natOutgoing: true
     exportTo:
       # Adapt: the namespaces of your Ingress controller and of Prometheus.

@@ -352,11 +352,9 @@ fn isolation(status: &Value) -> String {
     for warning in items(&status["warnings"]) {
         objects.entry(field(warning, "/message")).or_default().push(field(warning, "/object"));
     }
-    let mode = field(status, "/vpc_namespaces");
-    if objects.is_empty() && mode != "warn" {
+    if objects.is_empty() {
         return String::new();
     }
-    let none = if objects.is_empty() { ": nothing would be refused" } else { "" };
     let lines = objects.iter().map(|(message, names)| format!("\n  {}: {message}", some_of(names)));
-    format!("\n\nTenant isolation (--vpc-namespaces={mode}){none}{}", lines.collect::<String>())
+    format!("\n\nTenant isolation{}", lines.collect::<String>())
 }

@@ -11,7 +11,7 @@
 
 - name: Restricted tenant
   each:
-    - {kind: Namespace, metadata: {name: t$N, labels: {ovn.kubernetes.io/isolation: restricted}}}
+    - {kind: Namespace, metadata: {name: t$N, labels: {ovn.kubernetes.io/isolation: restricted, pod-security.kubernetes.io/enforce: baseline}}}
     - *vpc
     - *subnet
     - *pod
@@ -231,7 +231,7 @@
   shared:
     - {kind: TenantNetworkClass, metadata: {name: all}, spec: {namespaceSelector: {}, allowedCIDRs: [10.30.0.0/16]}}
   each:
-    - {kind: Namespace, metadata: {name: t$N, labels: {ovn.kubernetes.io/isolation: restricted}}}
+    - {kind: Namespace, metadata: {name: t$N, labels: {ovn.kubernetes.io/isolation: restricted, pod-security.kubernetes.io/enforce: baseline}}}
     - {kind: TenantNetwork, metadata: {name: main, namespace: t$N}, spec: {cidr: 10.30.0.0/24, dns: false}}
     - *pod
   edit: *relabel

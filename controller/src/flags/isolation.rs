@@ -1,6 +1,6 @@
 //! The flags of tenant isolation.
 
-use controller_core::model::isolation::{Isolation, VpcMode};
+use controller_core::model::isolation::Isolation;
 
 use super::Flags;
 use super::settings::{SettingError, invalid};
@@ -16,12 +16,18 @@ impl Flags {
                 .map(i32::unsigned_abs)
                 .map_err(|_| invalid(flag, format!("{value} is too large"), "use 0 for no limit"))
         };
-        let mut isolation = Isolation::default();
-        let mode = &self.values.vpc_namespaces;
-        isolation.vpc_namespaces = VpcMode::parse(mode);
-        if isolation.vpc_namespaces.is_none() && !mode.is_empty() {
-            return Err(invalid("--vpc-namespaces", format!("`{mode}` is unknown"), "use enforce or warn"));
+        if !["", "enforce"].contains(&&*self.values.vpc_namespaces.trim().to_ascii_lowercase()) {
+            let remedy = "remove the flag, and add the namespaces that need a Vpc to its spec.namespaces";
+            return Err(invalid("--vpc-namespaces", "a Vpc's namespaces is always enforced", remedy));
         }
+        if !self.values.enable_port_security {
+            let remedy =
+                "remove the flag, and annotate the pods that need other addresses with port_security=false";
+            return Err(invalid("--enable-port-security", "port security is always the default", remedy));
+        }
+
+        let mut isolation = Isolation::default();
+        isolation.admission_policies = self.values.admission_policies;
         isolation.flow_budget = limit("--flow-budget", self.values.flow_budget)?.into();
         isolation.namespace_flow_budget =
             limit("--namespace-flow-budget", self.values.namespace_flow_budget)?.into();
@@ -42,7 +48,9 @@ mod tests {
     fn the_defaults_are_the_cores_and_mistakes_are_named() {
         let parse = |flag| Flags::parse_from(["controller", flag]).unwrap().isolation();
         assert_eq!(parse("--control-plane-rate=0"), Ok(Isolation::default()));
-        assert_eq!(parse("--vpc-namespaces=Warn").unwrap().vpc_namespaces, Some(VpcMode::Warn));
+        assert!(parse("--vpc-namespaces=Enforce").is_ok() && parse("--enable-port-security").is_ok());
+        assert_eq!(parse("--enable-port-security=false").unwrap_err().name, "--enable-port-security");
+        assert_eq!(parse("--vpc-namespaces=Warn").unwrap_err().name, "--vpc-namespaces");
         assert_eq!(parse("--vpc-namespaces=off").unwrap_err().name, "--vpc-namespaces");
         assert_eq!(parse("--pod-conntrack-limit=9999999999").unwrap_err().name, "--pod-conntrack-limit");
     }

@@ -186,11 +186,16 @@ fn core_config(flags: &Values, namespace: &str) -> Result<Config, SettingError> 
             return Err(invalid("--node-local-dns-ip", problem, "specify IP addresses separated by commas"));
         }
     }
-    for part in flags.skip_conntrack_dst_cidrs.split(',').filter(|part| !part.is_empty()) {
-        if part.trim().parse::<ipnet::IpNet>().is_err() {
-            let problem = format!("`{part}` is not a CIDR");
-            return Err(invalid("--skip-conntrack-dst-cidrs", problem, "specify CIDRs separated by commas"));
-        }
+    if !flags.skip_conntrack_dst_cidrs.trim().is_empty() {
+        return Err(invalid("--skip-conntrack-dst-cidrs", "OVN ignores it".to_owned(), "remove the flag"));
+    }
+    if flags.cert_manager_ipsec_cert {
+        let remedy = "remove the flag, and put your CA into the Secret ovn-ipsec-ca";
+        return Err(invalid(
+            "--cert-manager-ipsec-cert",
+            "ovn-central signs the certificates".to_owned(),
+            remedy,
+        ));
     }
     let backoff = flags.northd_backoff_interval_ms;
     let northd_backoff_ms = u32::try_from(backoff).ok().filter(|ms| *ms <= 10_000).ok_or_else(|| {
@@ -254,13 +259,11 @@ fn core_config(flags: &Values, namespace: &str) -> Result<Config, SettingError> 
         lb_prefer_local: flags.enable_ovn_lb_prefer_local,
         drop_invalid: flags.drop_invalid_packets,
         enable_np: flags.enable_np,
-        enable_anp: flags.enable_anp,
         np_lax: enforcement == "lax",
         underlay: default_underlay(flags)?,
         enable_ecmp: flags.enable_ecmp,
         keep_vm_ip: flags.keep_vm_ip,
         live_migration: flags.enable_live_migration_optimize,
-        port_security: flags.enable_port_security,
         ls_dnat_mod_dl_dst: flags.ls_dnat_mod_dl_dst,
         ls_ct_skip_dst_lport_ips: flags.ls_ct_skip_dst_lport_ips,
         node_local_dns_ip: flags.node_local_dns_ip.as_str().into(),
@@ -438,7 +441,8 @@ mod tests {
     #[case(&["--default-ls=Bad_Name"], "--default-ls")]
     #[case(&["--default-ls=join"], "--node-switch")]
     #[case(&["--node-local-dns-ip=dns"], "--node-local-dns-ip")]
-    #[case(&["--skip-conntrack-dst-cidrs=1.2.3.4/40"], "--skip-conntrack-dst-cidrs")]
+    #[case(&["--skip-conntrack-dst-cidrs=10.0.0.0/8"], "--skip-conntrack-dst-cidrs")]
+    #[case(&["--cert-manager-ipsec-cert"], "--cert-manager-ipsec-cert")]
     #[case(&["--ovsdb-inactivity-timeout=3"], "--ovsdb-inactivity-timeout")]
     #[case(&["--ovn-timeout=0"], "--ovn-timeout")]
     #[case(&["--leader-elect-renew-deadline=15s"], "--leader-elect-renew-deadline")]

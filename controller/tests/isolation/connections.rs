@@ -105,7 +105,7 @@ impl<'a> History<'a> {
     fn create(&self, tenant: usize) {
         let rig = self.cluster.rig;
         let name = format!("t{tenant}");
-        let labels = json!({ "name": name, "ovn.kubernetes.io/isolation": "restricted" });
+        let labels = json!({ "name": name, "ovn.kubernetes.io/isolation": "restricted", "pod-security.kubernetes.io/enforce": "baseline" });
         rig.apply(json!({ "kind": "Namespace", "metadata": { "name": name, "labels": labels } }));
         rig.apply(object("TenantNetwork", &name, "main", self.network_spec(tenant)));
         rig.apply(object("NetworkPolicy", &name, "p", self.policy_spec(tenant)));

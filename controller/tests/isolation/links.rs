@@ -23,6 +23,9 @@ pub(super) const NODE: &str = "node-n1";
 /// Hosts outside the cluster. Packets for them leave through the node's port.
 const OUTSIDE: [&str; 2] = ["198.51.100.7:8080", "[2001:db8::7]:8080"];
 
+/// Hosts in private ranges. They have another port than the others, so a packet that arrives there fails a test.
+const PRIVATE: [&str; 2] = ["192.168.0.7:10250", "[fd12::7]:10250"];
+
 /// The sending port, the receiving port, and whether it is IPv6.
 pub(super) type Delivery = (String, String, bool);
 
@@ -127,8 +130,8 @@ pub(super) fn targets(rig: &Rig, ports: &[Port]) -> BTreeSet<SocketAddr> {
         .chain(["192.0.2.1", "169.254.20.10"])
         .map(|ip| ip.parse().unwrap());
     let others = hosts.chain(served.iter().map(SocketAddr::ip)).chain(crds::service_link::INNER_ADDRESSES);
-    &served
-        | &others.map(|ip| SocketAddr::new(ip, 10_250)).chain(OUTSIDE.map(|it| it.parse().unwrap())).collect()
+    let beyond = OUTSIDE.into_iter().chain(PRIVATE).map(|it| it.parse().unwrap());
+    &served | &others.map(|ip| SocketAddr::new(ip, 10_250)).chain(beyond).collect()
 }
 
 /// The SYNs of a port. Their DSCP names the step and the sender, since a link changes addresses and ports.

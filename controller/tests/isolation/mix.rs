@@ -81,7 +81,7 @@ impl Mix {
         for name in ["plain", "red", TENANT, NEIGHBOR] {
             let own = [TENANT, NEIGHBOR].contains(&name);
             let level = if own || self.chance(30) { "restricted" } else { "privileged" };
-            let labels = json!({ "name": name, "own": own.to_string(), format!("{KEY}isolation"): level });
+            let labels = json!({ "name": name, "own": own.to_string(), format!("{KEY}isolation"): level, "pod-security.kubernetes.io/enforce": "baseline" });
             objects.push(json!({ "kind": "Namespace", "metadata": { "name": name, "labels": labels } }));
         }
         let class = json!({

@@ -4,6 +4,7 @@
 mod connections;
 mod limits;
 mod links;
+mod mistakes;
 mod mix;
 mod routed;
 
@@ -145,11 +146,10 @@ async fn check(seed: u64) -> [usize; 2] {
     let (rig, mut mix) = (Rig::new().await, Mix::new(seed));
     NODES.iter().for_each(|(name, ip)| rig.node(name, ip));
     rig.api.install("/apis/policy.networking.k8s.io/v1alpha2/clusternetworkpolicies");
-    let admin_policies = mix.chance(70);
-    let controller = rig.start(&[&format!("--enable-anp={admin_policies}")]).await;
+    let controller = rig.start(&[]).await;
     let cluster = Cluster { rig: &rig, controller, ovn: Ovn::start(&rig.database) };
     let networks = mix.networks();
-    let baseline = admin_policies && networks.iter().any(|object| object["spec"]["tier"] == "Baseline");
+    let baseline = networks.iter().any(|object| object["spec"]["tier"] == "Baseline");
     // A TenantNetwork can overlap a subnet of the default VPC only by being older.
     let (subnets, earlier) = networks.into_iter().partition(|object| object["kind"] == "Subnet");
     cluster.apply(earlier).await;

@@ -41,8 +41,7 @@ async fn start<'a>(rig: &'a Rig, mix: &mut Mix) -> Cluster<'a> {
 
         for tenant in tenants {
             let mut namespace = object("Namespace", "", tenant, json!({}));
-            namespace["metadata"]["labels"] =
-                json!({ crds::keys::ISOLATION_LABEL: "restricted", "class": class });
+            namespace["metadata"]["labels"] = json!({ crds::keys::ISOLATION_LABEL: "restricted", "pod-security.kubernetes.io/enforce": "baseline", "class": class });
             objects.push(namespace);
         }
     }

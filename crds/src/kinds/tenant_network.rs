@@ -92,7 +92,7 @@ object! {
         /// The ranges that networks must lie in.
         #[serde(rename = "allowedCIDRs")]
         pub allowed_cidrs: Vec<String>,
-        /// Nothing else uses those ranges, so the default VPC rejects connections to them.
+        /// The default VPC rejects connections to all of those ranges, and not only to the networks in them.
         #[serde(rename = "exclusiveCIDRs")]
         pub exclusive_cidrs: bool,
         /// The Subnet of the external network.
@@ -101,6 +101,8 @@ object! {
         pub allow_default_network: bool,
         /// The daemon's socket, for NetworkAttachmentDefinitions.
         pub server_socket: String,
+        /// The outside domains to which ExternalName Services may lead.
+        pub external_name_domains: Vec<String>,
         /// Limits for each namespace.
         pub quota: TenantQuota,
         /// Connects each primary network to Services and clients of the default VPC.

@@ -65,7 +65,7 @@ pub(super) fn network() -> Definition {
         ("conditions", conditions()),
     ]);
     let metadata = object([("name", label())]);
-    Definition { metadata: Some(metadata), ..Definition::strict(TenantNetwork::INFO, spec) }
+    Definition { metadata: Some(metadata), ..Definition::new(TenantNetwork::INFO, spec) }
         .status(status)
         .columns([
             column("Role", ".spec.role"),
@@ -100,7 +100,7 @@ pub(super) fn class() -> Definition {
         ("allowedCIDRs", allowed.about("The ranges that networks must lie in.")),
         (
             "exclusiveCIDRs",
-            flag().about("Nothing else uses those ranges, so the default VPC rejects connections to them."),
+            flag().about("The default VPC rejects connections to all of those ranges, and not only to the networks in them."),
         ),
         ("externalSubnet", text().about("The Subnet of the external network.")),
         (
@@ -124,8 +124,17 @@ pub(super) fn class() -> Definition {
     .rule(
         "has(self.routed) || has(self.allowedCIDRs) && size(self.allowedCIDRs) > 0",
         "allowedCIDRs needs at least one CIDR, unless the class is routed",
+    )
+    .refuse_new(
+        "self.?routed.hasValue() && \
+         (self.?externalBandwidth.?ingress.hasValue() || self.?externalBandwidth.?egress.hasValue())",
+        "externalBandwidth does not limit the pods of a routed class; remove it, and limit each pod's rate instead",
+    )
+    .refuse_new(
+        "self.?routed.hasValue() && self.?serviceLink.hasValue() && size(self.?allowedCIDRs.orValue([])) == 0",
+        "serviceLink has no effect on the pods of a routed class; use the fields of routed instead",
     );
-    Definition::strict(TenantNetworkClass::INFO, spec.closed())
+    Definition::new(TenantNetworkClass::INFO, spec.closed())
         .status(object([("conditions", conditions())]))
         .columns([
             column("Allowed", ".spec.allowedCIDRs"),

@@ -44,7 +44,7 @@ use crate::node::certificate;
 use crate::node::context::NodeContext;
 use crate::node::daemons;
 use crate::node::external_port::{ExternalPort, NetnsDir};
-use crate::node::host_firewall::HostFirewall;
+use crate::node::host_firewall::{HostFirewall, saved};
 use crate::node::hostloop::HostLoop;
 use crate::node::init::{Initialiser, Inputs};
 use crate::node::ipsec::Ipsec;
@@ -102,6 +102,9 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
     }
     if let Some(finding) = fatal_flags(&flags) {
         anyhow::bail!("{finding}");
+    }
+    if let Err(error) = saved::restore(&saved::path(&flags)).await {
+        tracing::warn!(error = format!("{error:#}"), "failed to restore the saved host firewall");
     }
     let cancel = CancellationToken::new();
     let _cancel_on_error = cancel.clone().drop_guard();
@@ -281,6 +284,10 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
     tasks.keep("provider network loop", underlay.run(changes.subscribe(), cancel.clone()));
     tasks.keep("external ARP loop", crate::node::external_arp::run(parts.ovs.clone(), ovs_sockets.clone()));
     tasks.keep(
+        "conntrack size loop",
+        crate::node::conntrack_size::publish(parts.clone(), ovs_sockets.clone()),
+    );
+    tasks.keep(
         "shared meter loop",
         crate::node::shared_meters::run(parts.cluster.clone(), ovs_sockets.clone()),
     );
@@ -289,11 +296,14 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
         crate::node::upstream_gateways::run(parts.clone(), ovs_sockets.clone()),
     );
     tasks.keep("IPv6 EIP loop", crate::node::ipv6_eips::run(parts.clone(), rules));
+    let clients = crate::node::forwarding::run(parts.clone(), segments.clone(), flags.clone());
+    tasks.keep("client filter loop", clients);
     tasks.keep(
         "routed tenant loop",
         crate::node::routed::run(parts.clone(), segments, kube.clone(), ovs_sockets.clone()),
     );
     tasks.keep("tunnel port loop", crate::node::flow_tunnels::run(parts.clone()));
+    tasks.keep("marked route loop", crate::node::marked_routes::run(parts.ovs.clone(), ovs_sockets.clone()));
     tasks.keep("WireGuard loop", crate::node::wireguard::run(parts.clone()));
     let underlay_lb = UnderlayLb::new(parts.clone(), ovs_sockets.clone());
     tasks.keep("underlay Service flow loop", underlay_lb.run(changes.subscribe(), cancel.clone()));
@@ -323,6 +333,7 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
         services: service_watches,
         records: records.clone(),
         dns_caches: flags.node_local_dns_ip.0.clone(),
+        saved: saved::path(&flags),
     };
     tasks.keep("host firewall loop", firewall.run(changes.subscribe(), cancel.clone()));
     tasks.keep(

@@ -133,6 +133,7 @@ metadata:
   namespace: {{ quote .Release.Namespace }}
   annotations:
     kubernetes.io/description: Weir's cluster controller
+    {{ include "weir.defaultsAnnotation" . }}
 spec:
   replicas: {{ if kindIs "invalid" .Values.controller.replicas }}{{ include "weir.memberCount" . }}{{ else }}{{ .Values.controller.replicas }}{{ end }}
   selector:
@@ -205,11 +206,8 @@ spec:
             {{- if .Values.agent.kubeProxyReplacement }}
             - "--drop-invalid-packets=true"
             {{- end }}
-            {{- if .Values.controller.adminPolicies }}
-            - "--enable-anp=true"
-            {{- end }}
-            {{- with include "weir.keyword" .Values.controller.vpcNamespaces }}
-            - "--vpc-namespaces={{ . }}"
+            {{- if not (include "weir.admissionPolicies" .) }}
+            - "--admission-policies=false"
             {{- end }}
             {{- if not (kindIs "invalid" .Values.controller.flowBudget) }}
             - "--flow-budget={{ int .Values.controller.flowBudget }}"

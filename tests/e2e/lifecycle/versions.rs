@@ -17,7 +17,7 @@ use lab::state::Lab;
 use lab::{api, cri_o, demo, versions, workspace_folder};
 
 /// Those of `make lab`.
-const VALUES: &str = "webhook.enabled=true,tenantNetworks.enabled=true";
+const VALUES: &str = "tenantNetworks.enabled=true";
 
 fn create(name: &str, kubernetes: Option<PathBuf>) -> Result<Lab> {
     demo::control_plane(name, Family::Dual, kubernetes)?;
@@ -56,9 +56,21 @@ fn the_oldest_kubernetes_and_helm() -> Result<()> {
             install::label_members(lab, &Options::default())?;
             helm("install", &["deploy/chart", &values])?;
             install::apply_dns(lab)?;
-            helm("upgrade", &["deploy/chart", &values, "--set", VALUES])?;
+            helm("upgrade", &["deploy/chart", &values, "--set", "controller.podConntrackLimit=100000"])?;
             install::wait_ready(lab)?;
-            show::pass(lab)
+            show::pass(lab)?;
+
+            // This Kubernetes has no admission policies.
+            e2e::routed::with_class(cluster, || {
+                e2e::routed::create(
+                    cluster,
+                    "Pod",
+                    "team-a",
+                    "a",
+                    e2e::routed::pod_spec("n1", "exec sleep 3600"),
+                )?;
+                e2e::load_balancer::expect_warning(cluster, "team-a", "a", "Kubernetes 1.30")
+            })
         },
     )
 }

@@ -174,6 +174,7 @@ fn only_its_own_tenant_can_use_an_address(cluster: &Cluster) -> Result<()> {
     let node = of_node(cluster, "n1")?;
 
     routed::with_class(cluster, || {
+        routed::edit(cluster, json!({ "privateCIDRs": outside::addresses(&cluster.lab) }))?;
         let pods = routed::start(cluster, [["team-a", "app", "n1"], ["team-b", "app", "n1"]])?;
         expect_seen(cluster, &pods[..1], &addresses)?;
         ensure_only(cluster, || {

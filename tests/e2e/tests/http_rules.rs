@@ -107,7 +107,10 @@ fn probes_of_a_mesh_pass_only_from_the_own_node(cluster: &Cluster) -> Result<()>
     let _subnet = Manifest::apply(cluster, &subnet.to_string())?.ready()?;
     let namespace = Namespace::create(cluster, "mesh")?;
     let in_subnet = json!({ crds::keys::LOGICAL_SWITCH: "mesh" });
-    let [web, neighbor] = start(&namespace, [("web", "n2", in_subnet), ("neighbor", "n2", json!({}))])?;
+    let [web, neighbor] = start(
+        &namespace,
+        [("web", "n2", in_subnet), ("neighbor", "n2", json!({ crds::keys::PORT_SECURITY: "false" }))],
+    )?;
     policy(&namespace, "web", json!({ "policyTypes": ["Ingress", "Egress"] }))?;
     cluster.settle_flows()?;
     assert_eq!(probes_pass(cluster, "n2", &web)?, [false, false]);

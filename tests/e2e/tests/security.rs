@@ -6,7 +6,6 @@ use anyhow::{Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE};
 use e2e::frames::{self, Mac, arp_answer, nd_answer, udp};
 use e2e::network::{shell_pod, two_pods, view, views};
-use e2e::settings::{Changed, set_argument};
 use e2e::workload::Namespace;
 use e2e::{apply, cluster_test};
 use lab::api;
@@ -92,30 +91,28 @@ fn port_security_drops_forged_sources(cluster: &Cluster) -> Result<()> {
     let nodes = cluster.nodes()?;
     let namespace = Namespace::create(cluster, "forgers")?;
     let security = |value: &str| json!({"ovn.kubernetes.io/port_security": value});
+    let router = |name, annotations| {
+        let mut pod = shell_pod(&namespace, name, &nodes[0].name, &annotations);
+        pod["spec"]["containers"][0]["securityContext"] = json!({ "capabilities": { "add": ["NET_ADMIN"] } });
+        pod
+    };
+
     namespace.apply(&[
         shell_pod(&namespace, "silent", &nodes[0].name, &json!({})),
-        shell_pod(&namespace, "secured", &nodes[0].name, &security("true")),
+        router("router", json!({})),
+        router("secured", security("true")),
         shell_pod(&namespace, "free", &nodes[0].name, &security("false")),
         shell_pod(&namespace, "near", &nodes[0].name, &json!({})),
         shell_pod(&namespace, "far", &nodes[1].name, &json!({})),
         shell_pod(&namespace, "bystander", &nodes[1].name, &json!({})),
     ])?;
-    namespace.wait_ready(6, PATIENCE)?;
+    namespace.wait_ready(7, PATIENCE)?;
     let views = views(&namespace)?;
-    check(cluster, &views, "silent", true, "by default")?;
-    check(cluster, &views, "free", true, "by default")?;
-    check(cluster, &views, "secured", false, "by default")?;
-    {
-        let _on = Changed::arguments(cluster, ("deployment", "kube-ovn-controller"), |arguments| {
-            set_argument(arguments, "enable-port-security", "true");
-        })?;
-        wait_security(cluster, "silent.forgers", true)?;
-        check(cluster, &views, "silent", false, "with the cluster-wide flag")?;
-        check(cluster, &views, "free", true, "with the cluster-wide flag")?;
-        check(cluster, &views, "secured", false, "with the cluster-wide flag")?;
-    }
-    wait_security(cluster, "silent.forgers", false)?;
-    check(cluster, &views, "silent", true, "with the flag off again")?;
+    check(cluster, &views, "silent", false, "by default")?;
+    check(cluster, &views, "free", true, "with its annotation")?;
+    check(cluster, &views, "router", true, "with NET_ADMIN")?;
+    check(cluster, &views, "secured", false, "with NET_ADMIN and its annotation")?;
+
     // The annotation applies to a running pod.
     cluster.kubectl(&[
         "-n",

@@ -284,6 +284,7 @@ fn service_link(cluster: &Cluster, object: &Object, metadata: &ObjectMeta, lines
         lines.push(("Exported", exported.join(", ")));
         if settings["natOutgoing"] == true {
             lines.push(("Outside", format!("through node {}", link.node)));
+            lines.push(("Private", texts(&settings["privateCIDRs"]).join(", ")));
             lines.push(("Blocked", texts(&settings["blockedCIDRs"]).join(", ")));
         }
     } else if exported.contains(&metadata.full_name()) || exported.contains(&whole_namespace) {

@@ -59,6 +59,7 @@ fn access(settings: Routed, lines: &mut Lines) {
         ("External", settings.external_clients.join(", ")),
         ("Shared", settings.shared_services.join(", ")),
         ("Outside", outside.into()),
+        ("Private", settings.private_cidrs.join(", ")),
         ("Blocked", settings.blocked_cidrs.join(", ")),
     ]);
 }

@@ -92,7 +92,7 @@ fn kubeadm_needs_no_input() {
     });
     let expected = json!({
         "ovn": {"members": ["192.0.2.11"]}, "networking": networking,
-        "controller": {"tenantFlowBudget": 8000}, "tenantNetworks": {"enabled": true},
+        "tenantNetworks": {"enabled": true},
     });
     assert_eq!(outcome.values, expected);
     assert_eq!((&*outcome.problems, &*outcome.warnings), ("", ""));

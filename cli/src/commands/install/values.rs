@@ -46,8 +46,6 @@ pub(crate) fn choose(found: &Found, given: Value, findings: &mut Findings) -> Re
         "ovn": (!members.is_empty()).then(|| json!({"members": addresses})),
         "networking": networking,
         "hostPaths": host_paths(found, &given, &effective, findings),
-        // The chart has no default for it, which an upgrade would impose on existing tenants.
-        "controller": {"tenantFlowBudget": 8000},
         "agent": cluster_dns(found).map(|servers| json!({"clusterDNS": servers})),
         "tenantNetworks": is_primary.then_some(tenant_networks),
     });

@@ -271,7 +271,7 @@ fn isolation_flags_are_passed_only_if_set() {
     let set = arguments(json!({
         "vpcNamespaces": "warn", "flowBudget": 0, "namespaceFlowBudget": 2, "podConntrackLimit": 3, "controlPlaneRate": 4,
     }));
-    let added = " --vpc-namespaces=warn --flow-budget=0 --namespace-flow-budget=2 --pod-conntrack-limit=3 \
+    let added = " --flow-budget=0 --namespace-flow-budget=2 --pod-conntrack-limit=3 \
         --control-plane-rate=4";
     assert_eq!(set, arguments(json!({})) + added);
 }
@@ -280,7 +280,7 @@ fn isolation_flags_are_passed_only_if_set() {
 fn the_admission_policy_comes_last_and_can_be_left_out() {
     let (all, without) = (documents(&[]), documents(&["--no-admission-policy"]));
     let kinds: Vec<_> = all.strip_prefix(&without[..]).unwrap().iter().map(|d| &d["kind"]).collect();
-    assert_eq!(kinds, ["ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"].repeat(2));
+    assert_eq!(kinds, ["ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"].repeat(3));
 }
 
 #[test]

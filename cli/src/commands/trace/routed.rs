@@ -35,8 +35,8 @@ impl Dropped<'_> {
             _ if is_tenants(to) => format!("{to} is not in this tenant's network"),
             Some(service) => format!("Service {service} is not among its routed.sharedServices"),
             None => format!(
-                "{to} is no endpoint of its routed.sharedServices; natOutgoing, if set, reaches neither the cluster's own \
-                 addresses nor blockedCIDRs"
+                "{to} is no endpoint of its routed.sharedServices; natOutgoing, if set, reaches only public addresses and \
+                 privateCIDRs, and neither the cluster's own addresses nor blockedCIDRs"
             ),
         };
         Some(Hop::new("TenantNetworkClass", class, detail))

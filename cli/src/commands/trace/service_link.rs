@@ -147,8 +147,8 @@ impl Crossing {
 
         if !logical::parse(&trace).iter().any(|step| step.stage.starts_with("ls_out_")) {
             let cause = format!(
-                "{} is not among its serviceLink.sharedServices, and natOutgoing reaches neither the cluster's own \
-                 addresses nor blockedCIDRs",
+                "{} is not among its serviceLink.sharedServices, and natOutgoing reaches only public addresses and \
+                 privateCIDRs, and neither the cluster's own addresses nor blockedCIDRs",
                 packet.to
             );
             self.report_drop(place, &cause, outcome);

@@ -18,7 +18,7 @@ pub(super) fn compile(view: &dyn View) -> Facts {
     super::meters::shared(view, &mut facts);
     super::nat::external_config::compile(view, &mut facts);
     let mut objects = vec![
-        (Kind::Vpc, &config.cluster_router, vpc(view, &mut facts)),
+        (Kind::Vpc, &config.cluster_router, object("Vpc", &view.config().cluster_router, json!({}))),
         (Kind::Subnet, &config.node_switch, join_subnet(config)),
         (Kind::Subnet, &config.default_ls, default_subnet(config)),
     ];
@@ -113,21 +113,6 @@ fn object(kind: &str, name: &str, spec: Value) -> Value {
         "metadata": { "name": name, "finalizers": [keys::FINALIZER] },
         "spec": spec,
     })
-}
-
-/// The default Vpc, which records the mode of `--vpc-namespaces` that applies without the flag.
-fn vpc(view: &dyn View, facts: &mut Facts) -> Value {
-    let name = &view.config().cluster_router;
-    let mut new = object("Vpc", name, json!({}));
-    if let Some(mode) = view.stores().recorded_mode() {
-        new["metadata"]["annotations"][keys::VPC_NAMESPACES] = mode.name().into();
-        if let Some(vpc) = view.vpc(name) {
-            let fields =
-                Fields::Annotations([(keys::VPC_NAMESPACES.into(), Some(mode.name().into()))].into());
-            rows::kube(facts, &ObjectRef::cluster(Kind::Vpc, name.clone()), &vpc.uid, Gate::Now, fields);
-        }
-    }
-    new
 }
 
 /// The given gateway, plus the first usable address of each missing family. Flags were validated at startup,

@@ -25,6 +25,18 @@ fn settings(view: &dyn View) -> Option<&ConfigMap> {
     view.stores().get::<ConfigMap>(&view.config().namespace, &CONFIG_MAP.into()).map(Arc::as_ref)
 }
 
+/// What `ovn-central` reports.
+fn state(settings: &ConfigMap) -> State {
+    let text = settings.meta.annotations.get(keys::IC_STATE);
+    text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+}
+
+/// The prefixes that are routed to other clusters.
+pub(super) fn learned_prefixes(view: &dyn View) -> Vec<IpNet> {
+    let routing = settings(view).and_then(|settings| state(settings).routing);
+    routing.into_iter().flat_map(|routing| routing.prefixes.into_values()).flatten().collect()
+}
+
 fn flag(settings: &ConfigMap, key: &str) -> Outcome<bool> {
     let text = settings.get(key).unwrap_or("false");
     text.to_ascii_lowercase()
@@ -60,8 +72,7 @@ pub(super) fn compile(view: &dyn View, others: (&str, &str), facts: &mut Facts) 
                 for name in nodes.iter().filter(|name| view.node(name).is_none()) {
                     warn("NotFound", &format!("gw-nodes: Node {name} does not exist"));
                 }
-                let state = settings.meta.annotations.get(keys::IC_STATE);
-                let state: State = state.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+                let state = state(settings);
                 state.refused.iter().for_each(|message| warn("Conflict", message));
                 state.problems.iter().for_each(|message| warn("InterconnectionFailed", message));
                 (text, gateways) = (Some(json!(membership).to_string()), nodes);

@@ -53,11 +53,14 @@
 
 mod accepted_spec;
 mod acl;
+mod aliases;
 pub(crate) mod balancer;
 pub(crate) mod bandwidth;
 mod bgp_conf;
 mod cluster_dns;
+mod conntrack;
 mod coredns;
+mod corefile;
 pub(crate) mod dhcp;
 mod egress_ip;
 mod eip;
@@ -91,6 +94,7 @@ mod restricted;
 mod retained;
 mod revocation;
 pub(crate) mod routed;
+mod router_addresses;
 pub(crate) mod rows;
 mod rule_balancer;
 mod security_group;
@@ -100,6 +104,7 @@ pub(crate) mod service_link;
 mod settings;
 mod steering;
 mod subnet;
+mod tenant_dns;
 mod tenant_network;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -246,6 +251,7 @@ fn shared(view: &dyn view::View, unit: &SharedUnit) -> Facts {
             routed::shared::compile(view, segment, entry, &mut facts)
         }
         SharedUnit::RoutedDns => routed::dns::compile(view, &mut facts),
+        SharedUnit::TenantRanges => tenant_network::ranges::compile(view, &mut facts),
         SharedUnit::VipEgress => vip_egress::compile(view, &mut facts),
         SharedUnit::DenyAll => security_group::deny_all(&mut facts),
         SharedUnit::FloatingIps(vpc) => nat::hairpin(view, vpc, &mut facts),

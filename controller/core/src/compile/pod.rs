@@ -16,8 +16,8 @@ use super::lookup::gateways;
 use super::subnet::localnet::{self, Segment};
 use super::subnet::{acls, gateway};
 use super::{
-    dhcp, nat, previous_plugin, restored, restricted, routed, rows, security_group, selected, steering, u2o,
-    vip,
+    conntrack, dhcp, nat, previous_plugin, restored, restricted, routed, rows, security_group, selected,
+    steering, u2o, vip,
 };
 use crate::compile::view::View;
 use crate::model::compiled::{
@@ -44,6 +44,8 @@ struct Nic<'a> {
     provider: &'a str,
     /// A port of OVN.
     ovn: bool,
+    /// The number of the pod's ports of OVN.
+    ports: usize,
 }
 
 /// A VM, whose ports are shared by several pods during a migration. Each pod produces the same rows, so no
@@ -83,11 +85,9 @@ impl SharedVm {
     }
 }
 
-const CONNTRACK_LIMIT: &str = "ct-zone-limit";
-
 /// The options of a port: where it may be bound, and its conntrack limit.
 fn options(view: &dyn View, nic: &Nic<'_>) -> Column {
-    const OF_VM: [&str; 3] = [rows::ACTIVATION[0], rows::ACTIVATION[1], CONNTRACK_LIMIT];
+    const OF_VM: [&str; 3] = [rows::ACTIVATION[0], rows::ACTIVATION[1], conntrack::LIMIT];
     let (pod, [chassis, activation]) = (nic.serving, rows::ACTIVATION);
     let moving = |from, to| vec![(chassis, format!("{from},{to}")), (activation, "rarp".into())];
     let activated = pod.requests.get(keys::ACTIVATION_STRATEGY).is_some_and(|text| !text.trim().is_empty());
@@ -97,17 +97,25 @@ fn options(view: &dyn View, nic: &Nic<'_>) -> Column {
         None if activated && !pod.node.is_empty() => moving(&pod.node, &pod.node),
         Some(Placement::Free) | None => Vec::new(),
     };
-    let limit = restricted::conntrack_limit(view, nic.namespace, pod);
-    options.extend(limit.map(|limit| (CONNTRACK_LIMIT, limit.to_string())));
-    Column::map_without(options, if nic.machine.is_some() { &OF_VM } else { &[CONNTRACK_LIMIT] })
+    let limit = conntrack::of_port(view, nic.namespace, pod, nic.ports);
+    options.extend(limit.map(|limit| (conntrack::LIMIT, limit.to_string())));
+    Column::map_without(options, if nic.machine.is_some() { &OF_VM } else { &[conntrack::LIMIT] })
 }
 
 pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) -> Facts {
     let mut facts = Facts::default();
-    let Some(pod) = view.pod(namespace, name).filter(|pod| pod.wants_network) else { return facts };
-    let pod = previous_plugin::without_allocated(view, namespace, name, pod);
+    let Some(pod) = view.pod(namespace, name) else { return facts };
     let object = ObjectRef::namespaced(Kind::Pod, namespace.clone(), name.clone());
+    restricted::check_privilege(view, &object, &pod, &mut facts);
+    if !pod.wants_network {
+        return facts;
+    }
+
+    let pod = previous_plugin::without_allocated(view, namespace, name, pod);
     let interfaces = if pod.networks { view.interfaces(namespace, name) } else { None };
+    let ports = interfaces.as_ref().map_or(1, |interfaces| {
+        usize::from(interfaces.default) + interfaces.list.iter().filter(|interface| interface.ovn).count()
+    });
     previous_plugin::join(view, &pod, &mut facts);
     let mut published = Vec::new();
     // It has one interface less.
@@ -119,7 +127,7 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
         let port = names::pod_port(name, namespace, keys::DEFAULT_PROVIDER);
         let serving = machine.map_or(&*pod, |machine| &*machine.pod);
         let provider = keys::DEFAULT_PROVIDER;
-        let nic = Nic { namespace, name, pod: &pod, serving, machine, provider, ovn: true };
+        let nic = Nic { namespace, name, pod: &pod, serving, machine, provider, ovn: true, ports };
         published.extend(interface(view, &object, &nic, &port, &mut facts));
     }
     if let Some(interfaces) = &interfaces {
@@ -131,7 +139,7 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
             let pod = PodView { requests: requests.clone(), ..(*pod).clone() };
             let shared = machine.map(|machine| machine.serving(provider, &pod));
             let serving = shared.as_ref().unwrap_or(&pod);
-            let nic = Nic { namespace, name, pod: &pod, serving, machine, provider, ovn: *ovn };
+            let nic = Nic { namespace, name, pod: &pod, serving, machine, provider, ovn: *ovn, ports };
             published.extend(interface(view, &object, &nic, port, &mut facts));
         }
         if !interfaces.stale.is_empty() {
@@ -296,9 +304,11 @@ fn logical_port(
     let pod = nic.serving;
     let address = rows::port_address(allocation);
     let vips: Vec<String> = port_options::vips(&pod.requests).flatten().map(|vip| vip.to_string()).collect();
-    let secure = port_options::flag(&pod.requests, keys::PORT_SECURITY);
-    let secure = secure.map_or(view.config().port_security, |flag| flag.unwrap_or(true));
-    let security = secure.then(|| [std::slice::from_ref(&address), &vips].concat().join(" "));
+    let security = restricted::has_port_security(pod).then(|| {
+        let granted = vip::granted(view, object, allocation).into_iter().map(|ip| ip.to_string());
+        let unlisted: Vec<_> = granted.filter(|ip| !vips.contains(ip)).collect();
+        [std::slice::from_ref(&address), &vips, &unlisted].concat().join(" ")
+    });
     // OVN resolves an address that no port lists by ARP, so another replica can answer for it.
     let gateway = pod.requests.get(keys::BFD_GATEWAY);
     let is_movable = gateway.is_some_and(|gateway| gateways::is_bfd_replica(view, object, gateway));

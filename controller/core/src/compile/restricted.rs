@@ -8,11 +8,10 @@ use crds::keys;
 use super::{rows, vip};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
-use crate::model::isolation::{NOT_ADMITTED, POD_SECURITY, RESTRICTED};
+use crate::model::isolation::{NOT_ADMITTED, OVER_BUDGET, RESTRICTED, has_pod_security};
 use crate::model::port_options::{self, PortVip};
 use crate::model::projected::{Allocation, PodView, SubnetView};
-use crate::model::watched::StringMap;
-use crate::stores::Refusal;
+use crate::model::watched::{Namespace, Privilege, StringMap};
 
 /// The annotations that bypass routing or filtering, beside those of port security.
 const BYPASSES: [&str; 4] = [keys::LAYER2_FORWARD, keys::NORTH_GATEWAY, keys::EIP, keys::SNAT];
@@ -52,17 +51,24 @@ pub(super) fn confine(
     Some(PodView { requests, ..pod.clone() })
 }
 
-/// The most tracked connections of a port. The namespace replaces the flag, and the pod can only lower the result.
-pub(super) fn conntrack_limit(view: &dyn View, namespace: &Arc<str>, pod: &PodView) -> Option<u32> {
-    let number = |text: Option<&Arc<str>>| port_options::conntrack_limit(text?).ok();
-    let of_namespace =
-        view.stores().profile(namespace).and_then(|profile| number(profile.conntrack_limit.as_ref()));
-    let given = of_namespace.unwrap_or(view.stores().isolation().conntrack_limit);
-    number(pod.requests.get(keys::CONNTRACK_LIMIT))
-        .into_iter()
-        .chain([given])
-        .filter(|limit| *limit > 0)
-        .min()
+/// Whether a port passes only its own addresses. Routers and guests in trusted namespaces need others.
+pub(super) fn has_port_security(pod: &PodView) -> bool {
+    match port_options::flag(&pod.requests, keys::PORT_SECURITY) {
+        Some(annotation) => annotation.unwrap_or(true),
+        None => {
+            let is_bridge = port_options::flag(&pod.requests, keys::LAYER2_FORWARD) == Some(Ok(true));
+            pod.privilege == Privilege::None && !pod.runs_machine() && !is_bridge
+        }
+    }
+}
+
+/// Names a pod that Pod Security would refuse, and that no port can confine.
+pub(super) fn check_privilege(view: &dyn View, object: &ObjectRef, pod: &PodView, facts: &mut Facts) {
+    if pod.privilege == Privilege::Node && view.stores().is_restricted(&object.namespace) {
+        let message =
+            "this pod is privileged or on the host network, so it is not isolated; recreate it without that";
+        rows::warning(facts, object, &pod.uid, RESTRICTED, message);
+    }
 }
 
 /// Warns about a port in a subnet that its namespace may not use, and says whether it stays. The owner of a
@@ -78,42 +84,88 @@ pub(super) fn check_admitted(
         return true;
     };
     let stays = view.stores().tenant_of(Kind::Subnet, name).is_none();
-    let effect =
-        if stays { "this pod keeps its port, but a new one gets none" } else { "this pod is disconnected" };
+    let effect = match stays {
+        true if **name == *view.config().default_ls && view.stores().is_restricted(&object.namespace) => {
+            "this pod is in the default network, and is not isolated until you recreate it"
+        }
+        true => "this pod keeps its port, but a new one gets none",
+        false => "this pod is disconnected",
+    };
     report_refusal(object, uid, &refusal, effect, facts);
     stays
 }
 
-/// Reports a refusal with the `effect` that it has if it is enforced.
+/// Reports why a namespace may not use a network, and the effect on one of its objects.
 pub(super) fn report_refusal(
     object: &ObjectRef,
     uid: &Arc<str>,
-    refusal: &Refusal,
+    refusal: &str,
     effect: &str,
     facts: &mut Facts,
 ) {
-    let effect = if refusal.enforced { effect } else { "--vpc-namespaces=enforce would refuse this" };
-    rows::warning(facts, object, uid, NOT_ADMITTED, &format!("{}; {effect}", refusal.message));
+    rows::warning(facts, object, uid, NOT_ADMITTED, &format!("{refusal}; {effect}"));
+}
+
+/// Why a restricted namespace has no network for its pods. A class reports what its own namespaces wait for.
+fn missing_network(view: &dyn View, namespace: &Arc<str>) -> Option<String> {
+    let problem = view.stores().lacks_class(namespace)?;
+
+    let default = &view.config().default_ls;
+    let is_unbound = view.namespace_subnets(namespace).iter().all(|subnet| subnet == default);
+    let is_granted =
+        || view.subnet(default).is_some_and(|subnet| view.stores().is_granted(namespace, &subnet.spec));
+    (is_unbound && !is_granted()).then_some(problem)
+}
+
+/// What a namespace in a hand-made VPC lacks to be a tenant. Kube-OVN's API allows both cases, so they only get a warning.
+fn open_vpc(view: &dyn View, namespace: &Arc<str>) -> Option<String> {
+    let stores = view.stores();
+    let subnets = view.namespace_subnets(namespace);
+    let vpc = &view.subnet(subnets.first()?)?.spec.vpc;
+    if **vpc == *view.config().cluster_router {
+        return None;
+    }
+
+    if stores.is_restricted(namespace) {
+        return stores.vpc_namespaces(vpc).is_none().then(|| {
+            format!("any unrestricted namespace can join its Vpc {vpc}; list the tenant's namespaces in spec.namespaces")
+        });
+    }
+
+    // Pod Security is the sign that its users are not trusted.
+    let labels = &stores.named::<Namespace>(namespace)?.meta.labels;
+    (has_pod_security(labels) && !labels.contains_key(keys::ISOLATION_LABEL)).then(|| {
+        format!(
+            "its pods can leave Vpc {vpc} by an annotation; add the label {0}=restricted, or {0}=privileged if they may",
+            keys::ISOLATION_LABEL
+        )
+    })
 }
 
 /// Warns about the settings of a namespace.
 pub(super) fn check_namespace(view: &dyn View, object: &ObjectRef, uid: &Arc<str>, facts: &mut Facts) {
-    let Some(profile) = view.stores().profile(&object.name) else { return };
+    let stores = view.stores();
+    if let Some(problem) = stores.label_problem(&object.name).or_else(|| missing_network(view, &object.name))
+    {
+        rows::warning(facts, object, uid, RESTRICTED, &format!("new pods get no address: {problem}"));
+    }
+    if let Some(message) = stores.trusted_excess(&object.name) {
+        rows::warning(facts, object, uid, OVER_BUDGET, &message);
+    }
+
+    if let Some(message) = open_vpc(view, &object.name) {
+        rows::warning(facts, object, uid, RESTRICTED, &message);
+    }
+
+    let Some(profile) = stores.profile(&object.name) else { return };
     if let Some(Err(message)) = profile.conntrack_limit.as_deref().map(port_options::conntrack_limit) {
         rows::warning(facts, object, uid, rows::NO_EFFECT, &message);
     }
     let Some(labels) = &profile.restricted else { return };
-    let label = |key| labels.get(key).map_or("", |value| &**value);
-    if !label(keys::ISOLATION_LABEL).eq_ignore_ascii_case("restricted") {
+    if !labels.get(keys::ISOLATION_LABEL).is_some_and(|level| level.eq_ignore_ascii_case("restricted")) {
         let message = format!(
             "label {} is neither restricted nor privileged, so the namespace is restricted",
             keys::ISOLATION_LABEL
-        );
-        rows::warning(facts, object, uid, RESTRICTED, &message);
-    }
-    if !matches!(label(POD_SECURITY), "baseline" | "restricted") {
-        let message = format!(
-            "a pod on the host network bypasses all restrictions; add the label {POD_SECURITY}=baseline"
         );
         rows::warning(facts, object, uid, RESTRICTED, &message);
     }

@@ -72,14 +72,14 @@ pub(super) fn join(
                     revocation::need_on_switch(&allocation.subnet, Direction::Ingress, facts);
                 }
             }
-            Some(owner) if owner.kind != Kind::NetworkPolicy && config.enable_anp => {
+            Some(owner) if owner.kind != Kind::NetworkPolicy => {
                 let domain = stores.domain(&allocation.subnet).map(|domain| domain.name.clone());
                 let group = admin_policy::port_group(view, owner, Part { domain, grouped });
                 facts.members.push(rows::member(&group.key, &allocation.port));
             }
-            None if config.enable_np || config.enable_anp => {
+            None => {
                 let domains = if target.selector.crosses_namespaces() {
-                    peer_sets::observers(view, &pod.namespace, &allocation.subnet)
+                    peer_sets::observers(view, &allocation.subnet)
                 } else {
                     vec![peer_sets::COMMON]
                 };

@@ -43,10 +43,12 @@ pub(super) fn check(view: &dyn View, object: &Object, facts: &mut Facts) {
             let bfd = &gateway.spec.bfd;
             warnings.extend(of_bfd(bfd.enabled, [bfd.min_rx, bfd.min_tx, bfd.multiplier]));
         }
-        Object::Vpc(vpc) if vpc.spec.added.access.vpc_namespaces.is_some() => {
-            let default = &view.config().cluster_router;
-            if vpc.meta.name != *default {
-                warnings.push(format!("spec.access.vpcNamespaces has an effect only on Vpc {default}"));
+        Object::Vpc(vpc) => {
+            let mode = vpc.spec.added.access.vpc_namespaces.as_deref();
+            if mode.is_some_and(|mode| mode.trim().eq_ignore_ascii_case("warn")) {
+                warnings.push(
+                    "spec.access.vpcNamespaces has no effect: a Vpc's namespaces is always enforced".into(),
+                );
             }
         }
         _ => {}

@@ -50,7 +50,11 @@ pub(crate) enum StoreKey {
     Profile(Arc<str>),
     AnyRestricted,
     VpcNamespaces(Arc<str>),
-    VpcMode,
+    /// The pods of a namespace on a node, rounded up.
+    PodsOnNode(Arc<str>, Arc<str>),
+    SmallestConntrackTable,
+    /// The entries that an address set has in the database.
+    EntriesInForce(Arc<str>),
     SubnetDomain(Arc<str>),
     NamespaceDomains(Arc<str>),
     /// The warning about an object's annotations. It recompiles the object's unit without being recorded as a read.

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use crds::keys;
 use crds::protected::{Protected, Role};
+use ipnet::IpNet;
 
 use super::watched::Node;
 
@@ -22,6 +23,11 @@ pub(crate) fn protected(node: &Node) -> impl Iterator<Item = Protected> {
         entries(node, keys::TUNNEL_IPS).flat_map(str::parse).map(|ip| Protected::new(Role::Tunnel, ip));
     let own = node.internal_ips.iter().flat_map(|text| text.parse()).map(|ip| Protected::new(Role::Own, ip));
     entries(node, keys::PROTECTED_IPS).flat_map(Protected::parse_list).chain(tunnels).chain(own)
+}
+
+/// The networks that a node is attached to.
+pub(crate) fn networks(node: &Node) -> impl Iterator<Item = IpNet> {
+    entries(node, keys::HOST_NETWORKS).flat_map(str::parse)
 }
 
 /// The addresses for which a node's probes got no answer.

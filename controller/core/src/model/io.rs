@@ -60,8 +60,6 @@ pub struct Config {
     pub drop_invalid: bool,
     /// `--enable-np`.
     pub enable_np: bool,
-    /// `--enable-anp`.
-    pub enable_anp: bool,
     /// `--np-enforcement=lax`.
     pub np_lax: bool,
     pub underlay: DefaultUnderlay,
@@ -71,9 +69,6 @@ pub struct Config {
     pub keep_vm_ip: bool,
     /// `--enable-live-migration-optimize`.
     pub live_migration: bool,
-    /// `--enable-port-security`: ports of pods accept only their own addresses, unless
-    /// the pod opts out.
-    pub port_security: bool,
     /// `--ls-dnat-mod-dl-dst`, `--ls-ct-skip-dst-lport-ips`.
     pub ls_dnat_mod_dl_dst: bool,
     pub ls_ct_skip_dst_lport_ips: bool,

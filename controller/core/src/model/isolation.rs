@@ -18,12 +18,17 @@ pub(crate) const DELAYED: &str = "ChangeDelayed";
 /// The label that sets a namespace's Pod Security level.
 pub(crate) const POD_SECURITY: &str = "pod-security.kubernetes.io/enforce";
 
+/// Whether a namespace's labels keep its pods off the host network.
+pub(crate) fn has_pod_security(labels: &StringMap) -> bool {
+    labels.get(POD_SECURITY).is_some_and(|level| matches!(&**level, "baseline" | "restricted"))
+}
+
 /// The controller's settings. A limit of 0 is none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Isolation {
-    /// `--vpc-namespaces`; `None` uses the mode recorded on the default Vpc.
-    pub vpc_namespaces: Option<VpcMode>,
+    /// `--admission-policies`: the cluster has the chart's ValidatingAdmissionPolicies.
+    pub admission_policies: bool,
     /// `--flow-budget`.
     pub flow_budget: u64,
     /// `--namespace-flow-budget`.
@@ -41,35 +46,14 @@ pub struct Isolation {
 impl Default for Isolation {
     fn default() -> Self {
         Self {
-            vpc_namespaces: None,
+            admission_policies: true,
             flow_budget: 60_000,
             namespace_flow_budget: 80_000,
-            tenant_flow_budget: 0,
+            tenant_flow_budget: 8000,
             namespace_change_rate: 2000,
             conntrack_limit: 0,
             control_plane_rate: 0,
         }
-    }
-}
-
-/// What happens to a namespace that uses a Vpc whose `namespaces` does not list it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum VpcMode {
-    /// It is refused.
-    Enforce,
-    /// It gets a warning.
-    Warn,
-}
-
-impl VpcMode {
-    /// A name in any letter case.
-    pub fn parse(text: &str) -> Option<Self> {
-        [Self::Enforce, Self::Warn].into_iter().find(|mode| mode.name().eq_ignore_ascii_case(text.trim()))
-    }
-
-    pub(crate) fn name(self) -> &'static str {
-        if self == Self::Warn { "warn" } else { "enforce" }
     }
 }
 
@@ -78,6 +62,8 @@ impl VpcMode {
 pub(crate) struct Profile {
     /// Its labels, if it is restricted.
     pub(crate) restricted: Option<StringMap>,
+    /// The key of a label or annotation that was meant to restrict it, and does not.
+    pub(crate) misspelt: Option<Arc<str>>,
     pub(crate) conntrack_limit: Option<Arc<str>>,
     /// Its NetworkPolicies are in audit mode; an error if the annotation is invalid.
     pub(crate) audit: Option<Result<bool, ()>>,
@@ -86,7 +72,12 @@ pub(crate) struct Profile {
 impl Profile {
     pub(crate) fn of(meta: &Meta) -> Self {
         let level = meta.labels.get(keys::ISOLATION_LABEL).map(|level| &**level);
+        let mut entries = meta.labels.iter().chain(meta.annotations.iter());
+        let misspelt =
+            entries.find(|(key, value)| level.is_none() && keys::resembles_restriction(key, value));
+
         Self {
+            misspelt: misspelt.map(|(key, _)| key.clone()),
             restricted: keys::is_restricted(level).then(|| meta.labels.clone()),
             conntrack_limit: meta.annotations.get(keys::CONNTRACK_LIMIT).cloned(),
             audit: super::port_options::flag(&meta.annotations, keys::AUDIT).map(|flag| flag.map_err(drop)),

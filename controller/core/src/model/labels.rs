@@ -60,6 +60,11 @@ impl Labels {
         })
     }
 
+    /// The labels that every selected object has.
+    pub(crate) fn required_keys(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().filter(|requirement| !requirement.negated).map(|requirement| &*requirement.key)
+    }
+
     /// Selects what both select.
     pub(crate) fn and(&self, other: &Self) -> Self {
         let mut all = [&*self.0, &*other.0].concat();

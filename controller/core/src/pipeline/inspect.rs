@@ -123,7 +123,7 @@ impl Core {
             "refused": refused,
             "delayed": self.pacer.waiting(),
             "unreadable": self.world.stores().unreadable().map(Kind::plural).collect::<Vec<_>>(),
-            "isolation": { "vpc_namespaces": self.world.stores().vpc_mode().name(), "warnings": warnings.collect::<Vec<_>>() },
+            "isolation": { "vpc_namespaces": "enforce", "warnings": warnings.collect::<Vec<_>>() },
             "counters": self.counters(),
         })
     }

@@ -1,11 +1,13 @@
 //! Passes watched changes through the pacer into the world, and tells the budgets what the database has.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ovsdb::RowChange;
 
 use super::Core;
 use super::pacing::{Bill, Change};
+use crate::compile::routed::shared::CONNECTED_SETS;
 use crate::model::compiled::{Kind, Table};
 use crate::reconcile::commit;
 
@@ -66,13 +68,16 @@ impl Core {
         }
     }
 
-    /// Records the VIPs and template variables that a database update changes.
+    /// Records the VIPs, template variables and former endpoints that a database update changes.
     pub(super) fn note_backends(&mut self, changes: &[RowChange]) {
         let tables =
             [(Table::LoadBalancer, "name", "vips"), (Table::ChassisTemplateVar, "chassis", "variables")];
         // Deletions go first, since a new row may have the name of a deleted one.
         let deletions = changes.iter().filter(|change| change.new.is_none());
         for change in deletions.chain(changes.iter().filter(|change| change.new.is_some())) {
+            if *change.table == *Table::AddressSet.name() {
+                self.note_former_endpoints(change);
+            }
             let Some((_, name, column)) = tables.iter().find(|(table, ..)| *table.name() == *change.table)
             else {
                 continue;
@@ -82,6 +87,19 @@ impl Core {
             for key in commit::changed_in(change, column) {
                 let backends = change.new.as_ref().and_then(|row| row.map_get(column, &key));
                 self.world.stores_mut().set_backends_in_force(&name, key.clone(), backends);
+            }
+        }
+    }
+
+    fn note_former_endpoints(&mut self, change: &RowChange) {
+        let name = change.new.as_ref().or(change.old.as_ref()).and_then(|row| row.str("name"));
+        let Some(name) = name.filter(|name| name.starts_with(CONNECTED_SETS)).map(Arc::from) else { return };
+
+        let entries = change.new.as_ref().and_then(|row| row.get("addresses"));
+        let entries: BTreeSet<&str> = entries.into_iter().flat_map(ovsdb::Value::set_strings).collect();
+        for entry in commit::changed_in(change, "addresses") {
+            if let Ok(ip) = entry.parse() {
+                self.world.stores_mut().set_entry_in_force(&name, ip, entries.contains(&*entry));
             }
         }
     }

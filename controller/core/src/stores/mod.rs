@@ -6,15 +6,18 @@
 
 mod balanced;
 mod budget;
+mod conntrack;
 mod enclosure;
 mod reader;
 mod relation;
 mod sizes;
 mod store;
 mod tenancy;
+mod tenant_labels;
 mod tracked;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::names;
@@ -31,12 +34,13 @@ use crate::model::watched::{Endpoints, Meta, Object, Protocol};
 use crate::selection::{Index, Selectable, Selection, Target, targets};
 use budget::Budgets;
 pub(crate) use budget::Verdict;
+use conntrack::Conntrack;
 use enclosure::Enclosure;
 pub use reader::StoreReader;
 pub(crate) use relation::Relation;
 use store::Store;
 use tenancy::Tenancy;
-pub(crate) use tenancy::{Domain, Refusal, SYSTEM_NAMESPACE};
+pub(crate) use tenancy::{Domain, SYSTEM_NAMESPACE};
 pub(crate) use tracked::Tracked;
 
 /// Label of an EndpointSlice that names its Service.
@@ -56,6 +60,7 @@ pub(crate) struct Stores {
     pub(crate) config: Arc<Config>,
     pub(crate) tenancy: Tenancy,
     budgets: Budgets,
+    conntrack: Conntrack,
     enclosure: Enclosure,
     /// The kinds that have never been listed because that is forbidden.
     unreadable: Store<(), Kind, Kind>,
@@ -74,6 +79,8 @@ pub(crate) struct Stores {
     port_group_users: Store<Arc<str>, Option<Box<Name>>, Option<Name>>,
     /// The address sets, port groups, load balancers and meters in the northbound database.
     in_database: Store<RowKey, (), ()>,
+    /// The entries there of the address sets that remember former endpoints, by the name of the set.
+    entries_in_force: Store<Arc<str>, IpAddr, IpAddr>,
     /// The objects of a kind that have a link, the oldest first.
     linked: BTreeMap<(Kind, Link), BTreeMap<Age, Object>>,
     /// The VPC of each SwitchLBRule, which only compile can find.
@@ -99,6 +106,7 @@ impl Stores {
             config: Arc::default(),
             tenancy: Tenancy::new(),
             budgets: Budgets::new(),
+            conntrack: Conntrack::default(),
             enclosure: Enclosure::new(),
             unreadable: Store::new(|()| StoreKey::UnreadableKinds),
             endpoints_listed: Store::new(|()| StoreKey::EndpointsListed),
@@ -111,6 +119,7 @@ impl Stores {
             any_policy: Store::new(|()| StoreKey::AnyPolicy),
             port_group_users: Store::new(StoreKey::PortGroupUsers),
             in_database: Store::new(StoreKey::InDatabase),
+            entries_in_force: Store::new(StoreKey::EntriesInForce),
             linked: BTreeMap::new(),
             rule_vpcs: BTreeMap::new(),
             port_numbers: Index::default(),
@@ -129,6 +138,7 @@ impl Stores {
         self.link(old, new, same);
         self.note_enclosure(old, new, same);
         self.note_backends(old, new);
+        self.note_conntrack(old, new);
         let warning = new.and_then(|new| annotations::ineffective(new.kind(), meta));
         self.annotation_warnings.set(object.reference(), (), warning.map(|text| (meta.uid.clone(), text)));
         match object {
@@ -337,6 +347,10 @@ impl Stores {
         self.in_database.set(row.clone(), (), present.then_some(()));
     }
 
+    pub(crate) fn set_entry_in_force(&mut self, set: &Arc<str>, ip: IpAddr, present: bool) {
+        self.entries_in_force.set(set.clone(), ip, present.then_some(ip));
+    }
+
     pub(crate) fn take_changed(&mut self) -> impl Iterator<Item = ReadKey> {
         self.settle_budgets();
         let lists = [
@@ -348,6 +362,7 @@ impl Stores {
             &mut self.any_policy.changed,
             &mut self.port_group_users.changed,
             &mut self.in_database.changed,
+            &mut self.entries_in_force.changed,
             &mut self.changed,
         ];
         let lists = lists.into_iter().chain(self.tenancy.changed()).chain(self.budgets.changed());
@@ -376,6 +391,7 @@ impl Stores {
 
         fresh.settle_budgets();
         self.budgets.verify(&fresh.budgets, found);
+        self.conntrack.verify(&fresh.conntrack, found);
         self.tenancy.verify(&fresh.tenancy, found);
         self.enclosure.verify(&fresh.enclosure, found);
         found.same(|| "host ports".into(), &self.host_ports, &fresh.host_ports);

@@ -214,9 +214,14 @@ impl<'a> StoreReader<'a> {
         self.stores.host_ports.get(node.into()).copied()
     }
 
-    /// Whether the northbound database has this address set, port group, load balancer or meter.
+    /// Whether the northbound database has this address set, port group, load balancer, meter or option of `NB_Global`.
     pub(crate) fn in_database(self, table: Table, name: &str) -> bool {
         self.read(&self.stores.in_database, RowKey::new(table, name)).next().is_some()
+    }
+
+    /// The entries that an address set of former endpoints has in the northbound database.
+    pub(crate) fn entries_in_force(self, set: Arc<str>) -> impl Iterator<Item = IpAddr> {
+        self.read(&self.stores.entries_in_force, set).copied()
     }
 
     /// The address sets of a selector, each with its number of the selector's named port. The numbers do not

@@ -9,7 +9,7 @@ use crds::SubnetSpec;
 use super::{Store, StoreKey, StoreReader};
 use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::io::Config;
-use crate::model::isolation::{Profile, VpcMode};
+use crate::model::isolation::Profile;
 use crate::model::labels::Labels;
 use crate::model::links::{self, Link};
 use crate::model::owner::GeneratedFor;
@@ -33,20 +33,12 @@ pub(crate) struct Domain {
     pub(crate) networks: Vec<Arc<str>>,
 }
 
-/// Why a namespace may not use a network.
-pub(crate) struct Refusal {
-    pub(crate) message: String,
-    /// Otherwise it is only reported.
-    pub(crate) enforced: bool,
-}
-
 pub(crate) struct Tenancy {
     profiles: Store<Arc<str>, (), Profile>,
     pub(super) restricted: BTreeSet<Arc<str>>,
     any_restricted: Store<(), (), ()>,
     /// The accepted `namespaces` of the Vpcs that have any. Pods read these and not the whole Vpc.
     vpc_namespaces: Store<Arc<str>, (), BTreeSet<String>>,
-    recorded_mode: Store<(), (), VpcMode>,
     subnet_domains: Store<Arc<str>, (), Domain>,
     /// The domains whose Vpcs or Subnets list a namespace, and all of them under the empty name.
     namespace_domains: Store<Arc<str>, Arc<str>, Arc<str>>,
@@ -59,7 +51,6 @@ impl Tenancy {
             restricted: BTreeSet::new(),
             any_restricted: Store::new(|()| StoreKey::AnyRestricted),
             vpc_namespaces: Store::new(StoreKey::VpcNamespaces),
-            recorded_mode: Store::new(|()| StoreKey::VpcMode),
             subnet_domains: Store::new(StoreKey::SubnetDomain),
             namespace_domains: Store::new(StoreKey::NamespaceDomains),
         }
@@ -84,10 +75,6 @@ impl Tenancy {
         self.vpc_namespaces.set(vpc.clone(), (), listed);
     }
 
-    pub(crate) fn record_mode(&mut self, mode: VpcMode) {
-        self.recorded_mode.set((), (), Some(mode));
-    }
-
     pub(crate) fn set_domain(&mut self, subnet: &Arc<str>, domain: Option<Domain>) {
         self.subnet_domains.set(subnet.clone(), (), domain);
     }
@@ -97,12 +84,11 @@ impl Tenancy {
         self.namespace_domains.set(namespace, domain.clone(), listed.then(|| domain.clone()));
     }
 
-    pub(super) fn changed(&mut self) -> [&mut Vec<StoreKey>; 6] {
+    pub(super) fn changed(&mut self) -> [&mut Vec<StoreKey>; 5] {
         [
             &mut self.profiles.changed,
             &mut self.any_restricted.changed,
             &mut self.vpc_namespaces.changed,
-            &mut self.recorded_mode.changed,
             &mut self.subnet_domains.changed,
             &mut self.namespace_domains.changed,
         ]
@@ -141,14 +127,6 @@ impl<'a> StoreReader<'a> {
         self.read(&self.stores.tenancy.vpc_namespaces, vpc.into()).next()
     }
 
-    pub(crate) fn recorded_mode(self) -> Option<VpcMode> {
-        self.read(&self.stores.tenancy.recorded_mode, ()).next().copied()
-    }
-
-    pub(crate) fn vpc_mode(self) -> VpcMode {
-        self.isolation().vpc_namespaces.or_else(|| self.recorded_mode()).unwrap_or(VpcMode::Enforce)
-    }
-
     pub(crate) fn domain(self, subnet: &Arc<str>) -> Option<&'a Domain> {
         self.read(&self.stores.tenancy.subnet_domains, subnet.clone()).next()
     }
@@ -159,16 +137,11 @@ impl<'a> StoreReader<'a> {
     }
 
     /// Why a Vpc does not admit a namespace. Whoever can create pods in Weir's own controls the network anyway.
-    pub(crate) fn vpc_refusal(self, config: &Config, namespace: &Arc<str>, vpc: &str) -> Option<Refusal> {
+    pub(crate) fn vpc_refusal(self, config: &Config, namespace: &Arc<str>, vpc: &str) -> Option<String> {
         let admitted = self.vpc_namespaces(vpc)?.contains(&**namespace)
             || *namespace == config.namespace
             || (**namespace == *SYSTEM_NAMESPACE && *vpc == *config.cluster_router);
-        (!admitted).then(|| Refusal {
-            message: format!("namespace {namespace} is not in spec.namespaces of Vpc {vpc}"),
-            enforced: self.is_restricted(namespace)
-                || self.vpc_mode() == VpcMode::Enforce
-                || self.tenant_of(Kind::Vpc, vpc).is_some(),
-        })
+        (!admitted).then(|| format!("namespace {namespace} is not in spec.namespaces of Vpc {vpc}"))
     }
 
     /// The TenantNetwork that a Vpc or Subnet was generated for.
@@ -197,14 +170,24 @@ impl<'a> StoreReader<'a> {
         if self.is_restricted(namespace) && self.unreadable().any(Kind::is_tenant_kind) {
             return Some("the controller cannot list TenantNetworks and their classes".into());
         }
-        let routed = self.class(namespace).filter(|class| class.spec.routed.is_some());
-        match routed {
-            Some(class) => Some(format!(
+        match self.class(namespace) {
+            Some(class) if class.spec.routed.is_some() => Some(format!(
                 "namespace {namespace} has no block of TenantNetworkClass {} yet; see the class's conditions",
                 class.meta.name
             )),
-            None => self.needs_own_network(namespace),
+            Some(_) => self.needs_own_network(namespace),
+            None => self.needs_own_network(namespace).or_else(|| self.lacks_class(namespace)),
         }
+    }
+
+    /// What a restricted namespace without a class needs, unless a Subnet is granted to it.
+    pub(crate) fn lacks_class(self, namespace: &Arc<str>) -> Option<String> {
+        (self.is_restricted(namespace) && self.class(namespace).is_none()).then(|| {
+            format!(
+                "no TenantNetworkClass selects the restricted namespace {namespace}; \
+                 give it the label of a class, or add it to spec.namespaces of a Subnet"
+            )
+        })
     }
 
     /// Why they wait for a TenantNetwork, as far as those and their classes are known.
@@ -233,13 +216,12 @@ impl<'a> StoreReader<'a> {
         (namespace, pod): (&Arc<str>, &str),
         (name, subnet): (&Arc<str>, &SubnetSpec),
         bound: impl FnOnce() -> Arc<Vec<Arc<str>>>,
-    ) -> Option<Refusal> {
-        let refuse = |message| Some(Refusal { message, enforced: true });
+    ) -> Option<String> {
         if *name == config.node_switch {
-            return refuse(format!("subnet {name} is reserved for nodes"));
+            return Some(format!("subnet {name} is reserved for nodes"));
         }
         if **name == *crds::service_link::SUBNET {
-            return refuse(format!("subnet {name} is reserved for service links"));
+            return Some(format!("subnet {name} is reserved for service links"));
         }
         if let Some(refusal) = self.vpc_refusal(config, namespace, &subnet.vpc) {
             return (!self.is_gateway(config, (namespace, pod), (name, subnet))).then_some(refusal);
@@ -248,17 +230,15 @@ impl<'a> StoreReader<'a> {
             if self.is_restricted(namespace) && bound().contains(name) {
                 return None;
             }
-            return refuse(format!("subnet {name} is reserved for the namespaces that have a block in it"));
+            return Some(format!("subnet {name} is reserved for the namespaces that have a block in it"));
         }
         if self.is_granted(namespace, subnet) {
             return None;
         }
         if bound().contains(name) {
-            return (*name == config.default_ls)
-                .then(|| self.awaits_own_network(namespace))?
-                .and_then(refuse);
+            return (*name == config.default_ls).then(|| self.awaits_own_network(namespace))?;
         }
-        refuse(format!(
+        Some(format!(
             "subnet {name} is not granted to the restricted namespace {namespace} by its spec.namespaces"
         ))
     }

@@ -4,14 +4,12 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crds::keys;
 use crds::net::IpRange;
 
 use super::World;
 use super::allocations::Owner;
 use super::ip_requests::{Demand, RequestState};
 use crate::ipam::{Choice, Error, Request};
-use crate::model::isolation::VpcMode;
 use crate::model::owner::GeneratedFor;
 use crate::model::watched::Vip;
 
@@ -23,10 +21,32 @@ pub(super) fn eviction(world: &World, namespace: &Arc<str>, pod: &str, subnet: &
     world.refusal(namespace, pod, subnet)
 }
 
+/// Why a restricted namespace gets no port in a subnet of the default VPC. If its own Vpc has no Subnet, that subnet
+/// probably lacks `spec.vpc`.
+fn misplaced_subnet(world: &World, namespace: &Arc<str>, subnet: &str) -> Option<String> {
+    let stores = world.stores();
+    if !stores.is_restricted(namespace)
+        || crds::routed::is_segment(subnet)
+        || *world.subnet_views.get(subnet)?.spec.vpc != *world.config.cluster_router
+    {
+        return None;
+    }
+
+    let (vpc, _) = world.vpcs.iter().find(|(name, vpc)| {
+        stores.vpc_namespaces(name).is_some_and(|listed| listed.contains(&**namespace))
+            && GeneratedFor::of(&vpc.object.meta).is_none()
+            && world.subnets_of(name).next().is_none()
+    })?;
+    Some(format!(
+        "Vpc {vpc} lists the restricted namespace {namespace} but has no Subnet, and Subnet {subnet} is in the default VPC; \
+         set spec.vpc of Subnet {subnet}, or remove the namespace from the Vpc"
+    ))
+}
+
 impl World {
     /// Records what a Vpc admits, after any change to it.
     pub(super) fn note_admitted(&mut self, vpc: &Arc<str>) {
-        let before = (self.stores().vpc_namespaces(vpc).cloned(), self.stores().vpc_mode());
+        let before = self.stores().vpc_namespaces(vpc).cloned();
         let stored = self.vpcs.get(vpc);
         let tenant = stored.and_then(|stored| GeneratedFor::of(&stored.object.meta));
         let namespaces = match (stored, tenant) {
@@ -36,15 +56,7 @@ impl World {
             (None, _) => &[],
         };
         self.stores.tenancy.set_vpc_namespaces(vpc, namespaces);
-        let default = stored.filter(|_| *vpc == self.config.cluster_router);
-        // The annotation records the mode in effect, and so outlasts a rejected edit of the field.
-        let accepted = default.filter(|stored| stored.view.rejected.is_none());
-        let field = accepted.and_then(|stored| stored.object.spec.added.access.vpc_namespaces.as_deref());
-        let annotation = default.and_then(|stored| stored.object.meta.annotations.get(keys::VPC_NAMESPACES));
-        if let Some(text) = field.or(annotation.map(|text| &**text)) {
-            self.stores.tenancy.record_mode(VpcMode::parse(text).unwrap_or(VpcMode::Enforce));
-        }
-        if (before.0.as_ref(), before.1) != (self.stores().vpc_namespaces(vpc), self.stores().vpc_mode()) {
+        if before.as_ref() != self.stores().vpc_namespaces(vpc) {
             self.allocations.retry_refused();
             if tenant.is_some() {
                 for subnet in self.vpc_subnets.get(vpc).into_iter().flat_map(|subnets| subnets.iter()) {
@@ -54,19 +66,6 @@ impl World {
                         .for_each(|port| self.allocations.queue(port));
                 }
             }
-        }
-    }
-
-    /// Chooses the mode at the first start. A cluster in which a controller has run may rely on any subnet being open.
-    pub(super) fn choose_vpc_mode(&mut self, has_ports: bool) {
-        if self.stores().recorded_mode().is_none() {
-            let served =
-                self.vpcs.get(&self.config.cluster_router).is_some_and(|vpc| vpc.object.status.standby);
-            self.stores.tenancy.record_mode(if has_ports || served {
-                VpcMode::Warn
-            } else {
-                VpcMode::Enforce
-            });
         }
     }
 
@@ -83,8 +82,14 @@ impl World {
         if !self.namespaces.contains_key(namespace) {
             return RequestState::Wait;
         }
+        if let Some(problem) = self.stores().label_problem(namespace) {
+            return RequestState::Refuse(Error::Blocked(problem));
+        }
+
         let refusal = |subnet: &Arc<str>| {
-            self.refusal(namespace, pod, subnet).or_else(|| self.stores().abandonment(subnet))
+            self.refusal(namespace, pod, subnet)
+                .or_else(|| self.stores().abandonment(subnet))
+                .or_else(|| misplaced_subnet(self, namespace, subnet))
         };
         // Further subnets are only places to look for a static address, or to go when the first is full.
         let first = request.subnets.first().and_then(refusal);
@@ -109,8 +114,7 @@ impl World {
 
     pub(super) fn refusal(&self, namespace: &Arc<str>, pod: &str, subnet: &Arc<str>) -> Option<String> {
         let (spec, bound) = (&self.subnet_views.get(subnet)?.spec, || self.namespace_subnets(namespace));
-        let refusal = self.stores().pod_refusal(&self.config, (namespace, pod), (subnet, spec), bound)?;
-        refusal.enforced.then_some(refusal.message)
+        self.stores().pod_refusal(&self.config, (namespace, pod), (subnet, spec), bound)
     }
 
     /// Whether a new pod could take a Vip's addresses.

@@ -74,7 +74,7 @@ fn check_overlaps(world: &World) {
         {
             assert_ne!(vpc, its_vpc, "{name} and {other} overlap");
             let alone = |vpc: &str| world.vpc(vpc).is_some_and(|vpc| vpc.spec.vpc_peerings.is_empty());
-            if world.stores().any_restricted() && alone(vpc) {
+            if alone(vpc) {
                 assert!(
                     world.stores().domain(name).is_some_and(|domain| domain.overlaps),
                     "{name} and {other}"

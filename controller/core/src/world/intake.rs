@@ -3,6 +3,7 @@
 
 use super::{ReadKey, World};
 use crate::model::compiled::{Kind, ObjectRef};
+use crate::model::isolation::Profile;
 use crate::model::watched::{Meta, Object};
 
 impl World {
@@ -53,21 +54,18 @@ impl World {
     }
 
     fn update_stores(&mut self, old: Option<&Object>, new: Option<&Object>) {
-        let restricted = self.stores().any_restricted();
         self.stores.update(old, new);
         if super::captures::depends_on(old, new) {
             self.acceptance.nodes_changed();
-        }
-        if self.stores().any_restricted() != restricted {
-            self.domains.stale.extend(self.vpcs.keys().cloned());
         }
         let may_admit = match new {
             _ if new.or(old).is_some_and(|object| object.kind().is_tenant_kind()) => {
                 old.zip(new).is_none_or(|(old, new)| !old.same_input(new))
             }
-            Some(new @ (Object::Namespace(_) | Object::Node(_))) => {
-                old.is_some_and(|old| old.meta().labels != new.meta().labels)
-            }
+            Some(Object::Namespace(new)) => old.map(Object::meta).is_some_and(|old| {
+                old.labels != new.meta.labels || Profile::of(old).misspelt != Profile::of(&new.meta).misspelt
+            }),
+            Some(Object::Node(new)) => old.is_some_and(|old| old.meta().labels != new.meta.labels),
             Some(new @ (Object::Subnet(_) | Object::IpPool(_) | Object::Vip(_))) => {
                 old.is_some_and(|old| !old.same_input(new))
             }

@@ -8,7 +8,7 @@ use crds::net::DualIps;
 use ipnet::IpNet;
 
 use crate::model::projected::{INSTANCE, NodeView, PodView};
-use crate::model::watched::{Meta, Node, Pod, StringMap};
+use crate::model::watched::{Meta, Node, Pod, Privilege, StringMap};
 
 /// Annotations that only users write.
 const REQUESTS: &[&str] = &[
@@ -72,16 +72,20 @@ pub(crate) fn pod(pod: &Pod, unix_s: i64, keep_vm_ip: bool) -> PodView {
             requests.insert(key.clone(), value.clone());
         }
     }
+    let is_alive = alive(pod, unix_s);
+    let privilege = if pod.host_network { Privilege::Node } else { pod.privilege };
+
     PodView {
         uid: pod.meta.uid.clone(),
         node: pod.node.clone(),
-        wants_network: !pod.host_network && alive(pod, unix_s),
+        wants_network: !pod.host_network && is_alive,
         terminating: pod.meta.deleting_at.is_some(),
         requests,
         owner: owner(&pod.meta),
         kept: super::retain::annotations(&pod.meta, keep_vm_ip),
         networks: names_networks(&pod.meta),
         previous_ips: DualIps::default(),
+        privilege: if is_alive { privilege } else { Privilege::None },
     }
 }
 
@@ -124,6 +128,7 @@ pub(crate) fn node(node: &Node, silent: bool, namesake: Option<Arc<str>>) -> Nod
         ready: node.ready,
         silent,
         namesake,
+        conntrack_size: node.conntrack_size(),
     }
 }
 

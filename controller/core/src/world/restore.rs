@@ -45,7 +45,6 @@ impl World {
     /// Restores the allocations of these ports, given their rows. The others keep theirs.
     pub(crate) fn restore_ports(&mut self, ports: BTreeSet<Arc<str>>, rows: &[PortRow]) {
         (self.allocations.started, self.allocations.stale) = (true, false);
-        self.choose_vpc_mode(!rows.is_empty());
         let in_rows: Vec<Allocation> = rows.iter().filter_map(|row| self.of_row(row)).collect();
         let at_gateway = in_rows.iter().filter(|allocation| !self.ipam.gateways_of(allocation).is_empty());
         self.allocations.at_gateway.retain(|port, _| !ports.contains(port));
@@ -145,7 +144,7 @@ impl World {
         let mut todo = std::mem::take(&mut self.allocations.todo);
         todo.make_contiguous().sort_by_cached_key(|port| {
             let reserved = self.ips.get(port).is_some_and(|ip| self.unserved(ip));
-            (!reserved, !self.published(port), port.clone())
+            (!reserved, super::backups::rank(self, port), port.clone())
         });
         self.allocations.todo = todo;
         self.choose_again();

@@ -1,11 +1,10 @@
 //! Finds the routing domains that share addresses.
 //!
-//! Policies match peers by address. In one address set for the whole cluster, a restricted pod could stand for
+//! Policies match peers by address. In one address set for the whole cluster, a pod could stand for
 //! any pod of another VPC by taking its address. Each TenantNetwork is a domain, whatever its addresses are.
 //!
-//! Selectors match Weir's own pods in a VPC, such as DNS servers, only in that VPC and its peers, as they do restricted
-//! pods. A cluster-wide policy with pod peers has one port group for each such set of VPCs, and for each
-//! `TenantNetwork`.
+//! Selectors match a pod with such an address only in its VPC and that VPC's peers. A cluster-wide policy with pod peers
+//! has one port group for each such set of VPCs, and for each `TenantNetwork`.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -22,7 +21,7 @@ use crate::stores::{Domain, Relation};
 /// A CIDR's first address and prefix length. It sorts right before the CIDRs inside it.
 type Block = (IpAddr, u8);
 
-/// Empty while no namespace is restricted. A domain has the name of its first VPC.
+/// A domain has the name of its first VPC.
 #[derive(Default)]
 pub(super) struct Domains {
     /// VPCs whose spec or subnets have changed.
@@ -114,7 +113,7 @@ impl World {
                 }
                 done.insert(member.clone());
             }
-            if let Some(first) = members.first().cloned().filter(|_| self.stores().any_restricted()) {
+            if let Some(first) = members.first().cloned() {
                 self.domains.vpcs.set(&first, members);
                 domains.insert(first);
             }

@@ -22,10 +22,8 @@ use self::quiet::{CHANGES, Quiet};
 
 const VALUES: [&str; 4] = [
     "flows.enabled=true",
-    "webhook.enabled=true",
     "controller.resources.limits.memory=256Mi",
     // As `weir install` sets it.
-    "controller.tenantFlowBudget=8000",
 ];
 const CLASS: &str = "{apiVersion: kubeovn.io/v1, kind: TenantNetworkClass, metadata: {name: neighbors},
   spec: {namespaceSelector: {matchLabels: {class: neighbors}}, allowedCIDRs: [10.220.0.0/14, 'fd00:220::/48']}}";
@@ -83,7 +81,14 @@ fn peak_memory(cluster: &Cluster) -> Result<u64> {
 fn tenant<'a>(cluster: &'a Cluster, name: &str) -> Result<Namespace<'a>> {
     let namespace = Namespace::create(cluster, name)?;
     let restricted = format!("{}=restricted", crds::keys::ISOLATION_LABEL);
-    cluster.kubectl(&["label", "namespace", name, "class=neighbors", &restricted])?;
+    cluster.kubectl(&[
+        "label",
+        "namespace",
+        name,
+        "class=neighbors",
+        &restricted,
+        "pod-security.kubernetes.io/enforce=baseline",
+    ])?;
     let cidr = cluster.lab.plan.family.join("10.220.0.0/24", "fd00:220::/112");
     apply(cluster, &object("TenantNetwork", name, "main", json!({ "cidr": cidr, "dns": false })), false)?;
     cluster.kubectl(&[

@@ -213,7 +213,6 @@ features:
       loadBalancer: {modes: [router]}
 
 - name: a routed class
-  unreleased: true
   permanent: true
   objects:
   - {kind: Namespace, metadata: {name: east, labels: {<<: *restricted, tenant-class: routed}}}
@@ -227,6 +226,7 @@ features:
         sharedServices: {oneOf: [[open/two], [open/two, default/kubernetes]]}
         clients: {namespaces: [open], hostNetwork: {oneOf: [true, false]}}
         natOutgoing: true
+        privateCIDRs: [198.18.0.0/16, "fd00:198:18::/48"]
   - {kind: Pod, metadata: {name: east, namespace: east}, spec: *n1}
   paths:
   - {from: two, to: {pod: east}, answer: east}
@@ -262,7 +262,6 @@ features:
   never: [[one, newcomer], [newcomer, one]]
 
 - name: a routed tenant's application
-  unreleased: true
   objects:
   - kind: Deployment
     metadata: {name: west, namespace: west}

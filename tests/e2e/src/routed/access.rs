@@ -173,6 +173,7 @@ fn settings(cluster: &Cluster, revoked: &[Grant]) -> Value {
         "externalClients": list(Grant::External, json!(lab::outside::addresses(&cluster.lab))),
         "sharedServices": list(Grant::Shared, json!([format!("{CLIENTS}/port-{FIRST_PORT}")])),
         "natOutgoing": has(Grant::Outside),
+        "privateCIDRs": lab::outside::addresses(&cluster.lab),
     })
 }
 

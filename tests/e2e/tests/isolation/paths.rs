@@ -201,12 +201,14 @@ fn a_restricted_namespace_opens_nothing(cluster: &Cluster) -> Result<()> {
     ensure!(trace.contains("it is private"), "{trace}");
     let status = ko(cluster, "status")?;
     ensure!(status.contains("pod-security.kubernetes.io/enforce"), "{status}");
+    cluster.kubectl(&["label", "namespace", "leased", "pod-security.kubernetes.io/enforce=baseline"])?;
 
     let acl =
         json!({ "direction": "to-lport", "priority": 1500, "match": "tcp.dst == 8080", "action": "drop" });
     patch(cluster, "subnet/leased", &json!({ "spec": { "private": false, "acls": [acl] } }))?;
     blocked(cluster, &peer.source(), &web.addresses, PORT)?;
-    tenant.apply(&[server(&tenant, "away", "n1", &in_subnet("ovn-default"))])?;
+    let away = server(&tenant, "away", "n1", &in_subnet("ovn-default"));
+    eventually("admission to see the label", || tenant.apply(std::slice::from_ref(&away)))?;
     warned(cluster, &tenant, "away", "is not granted")?;
 
     cluster.kubectl(&["label", "namespace", "leased", "ovn.kubernetes.io/isolation-"])?;

@@ -19,9 +19,17 @@ use serde_json::{Value, json};
 
 use super::{patch, warned};
 
-fn restrict(cluster: &Cluster, namespace: &Namespace<'_>) -> Result<()> {
-    let labels = json!({ keys::ISOLATION_LABEL: "restricted" });
-    patch(cluster, &format!("namespace/{}", namespace.name), &json!({ "metadata": { "labels": labels } }))
+/// Restricts a namespace, whose pods may use the default subnet while the result lives.
+fn restrict<'a>(cluster: &'a Cluster, namespace: &Namespace<'_>) -> Result<Made<'a>> {
+    let labels =
+        json!({ keys::ISOLATION_LABEL: "restricted", "pod-security.kubernetes.io/enforce": "baseline" });
+    patch(cluster, &format!("namespace/{}", namespace.name), &json!({ "metadata": { "labels": labels } }))?;
+
+    let mut class = Made::new(cluster);
+    let spec =
+        json!({ "namespaceSelector": {}, "allowedCIDRs": ["10.200.0.0/16"], "allowDefaultNetwork": true });
+    class.object("TenantNetworkClass", "tenant-network-classes", "in-default", spec)?;
+    Ok(class)
 }
 
 fn labels(count: usize) -> Value {
@@ -38,7 +46,7 @@ fn flow_records_are_limited_and_end_with_their_namespace(cluster: &Cluster) -> R
         let edit = json!({ "metadata": { "labels": labels(count) } }).to_string();
         cluster.kubectl(&["-n", "recorded", "patch", "pod", pod, "-p", &edit])?;
     }
-    restrict(cluster, &namespace)?;
+    let _class = restrict(cluster, &namespace)?;
     let read = || api::get_text(&cluster.lab, &format!("{API}/namespaces/recorded/flows?from=-3600"));
     let socket = servers::inside(cluster, &client, || Ok(UdpSocket::bind((client.addresses[0], 0))?))?;
     let answer = eventually("a large answer", || {
@@ -82,7 +90,7 @@ fn metrics_name_others_only_for_an_authorized_client(cluster: &Cluster) -> Resul
     cluster.wait_system("kube-ovn-monitor", 1)?;
     let _role = Manifest::apply(cluster, ROLE)?;
     let tenant = Namespace::create(cluster, "curious")?;
-    restrict(cluster, &tenant)?;
+    let _class = restrict(cluster, &tenant)?;
     let authorized = cluster.kubectl(&["-n", "secret", "create", "token", "default"])?;
     let unauthorized = cluster.kubectl(&["-n", "curious", "create", "token", "default"])?;
 
@@ -131,7 +139,7 @@ fn no_pod_takes_the_address_of_a_live_host(cluster: &Cluster) -> Result<()> {
         "--timeout=60s",
     ])?;
     let namespace = Namespace::create(cluster, "squatter")?;
-    restrict(cluster, &namespace)?;
+    let _class = restrict(cluster, &namespace)?;
     // The other family gets a free address.
     let requesting = |ip: IpAddr| {
         let [v4, v6] =
@@ -173,7 +181,7 @@ fn oversized_objects_are_refused(cluster: &Cluster) -> Result<()> {
         capture_with_input(&mut kubectl, object.to_string().as_bytes())
     };
     namespace.apply(&[pod(json!({ "name": "old", "labels": labels(100) }), json!({}))])?;
-    restrict(cluster, &namespace)?;
+    let _class = restrict(cluster, &namespace)?;
     let long = "x".repeat(17_000);
     let owners = |name: &str| json!([{ "apiVersion": "batch/v1", "kind": "Job", "name": name, "uid": "1" }]);
     let ports = Value::from_iter((1..1100).map(|port| json!({ "containerPort": port })));
@@ -207,7 +215,7 @@ fn oversized_objects_are_refused(cluster: &Cluster) -> Result<()> {
 fn an_address_conflict_names_only_the_own_pods(cluster: &Cluster) -> Result<()> {
     let victim = Namespace::create(cluster, "holder")?;
     let tenant = Namespace::create(cluster, "asker")?;
-    restrict(cluster, &tenant)?;
+    let _class = restrict(cluster, &tenant)?;
     let [foreign] = servers::start(&victim, [("foreign", "n1", json!({}))])?;
     let [own] = servers::start(&tenant, [("own", "n1", json!({}))])?;
     for (name, holder, words) in
@@ -215,6 +223,14 @@ fn an_address_conflict_names_only_the_own_pods(cluster: &Cluster) -> Result<()> 
     {
         let mut pod = tenant.pod(name, "n1");
         pod["metadata"]["annotations"] = json!({ keys::IP_ADDRESS: holder.addresses[0] });
+        let refusal = tenant.apply(std::slice::from_ref(&pod)).err().map(|error| format!("{error:#}"));
+        ensure!(refusal.as_ref().is_some_and(|message| message.contains(words)), "{refusal:?}");
+
+        // The webhook does not refuse a pod that a controller creates.
+        let owner =
+            lab::api::get(&cluster.lab, "/api/v1/namespaces/asker/pods/own")?["metadata"]["uid"].take();
+        pod["metadata"]["ownerReferences"] =
+            json!([{ "apiVersion": "v1", "kind": "Pod", "name": "own", "uid": owner, "controller": true }]);
         tenant.apply(&[pod])?;
         warned(cluster, &tenant, name, words)?;
     }

@@ -72,6 +72,7 @@ fn a_running_namespace_is_labelled_and_outgrows_its_block_and_the_range(cluster:
         name,
         "tenant-class=small",
         "ovn.kubernetes.io/isolation=restricted",
+        "pod-security.kubernetes.io/enforce=baseline",
     ])?;
     says(cluster, "explain namespace growing", &["not isolated; recreate them"])?;
 

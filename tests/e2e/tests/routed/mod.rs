@@ -7,7 +7,7 @@ mod software;
 
 use anyhow::{Result, ensure};
 use e2e::cluster::Cluster;
-use e2e::routed::{start, with_class};
+use e2e::routed::{edit, start, with_class};
 use e2e::servers::eventually;
 use e2e::settings::{Changed, Values, set_argument};
 use e2e::workload::Namespace;
@@ -60,6 +60,8 @@ fn trace_explain_and_flow_records_name_the_class(cluster: &Cluster) -> Result<()
             ],
         )?;
         let outside = lab::outside::addresses(&cluster.lab)[0];
+        says(cluster, &format!("trace team-a/a {outside} tcp 80 --brief"), &["dropped by", "privateCIDRs"])?;
+        edit(cluster, serde_json::json!({ "privateCIDRs": [outside] }))?;
 
         for (packet, words) in [
             ("team-a/a team-b/b tcp 80", "is not in this tenant's network"),

@@ -210,6 +210,7 @@ fn a_tenant_differs_from_the_default_network_only_by_its_isolation(cluster: &Clu
         start(cluster, [[CLIENTS, "shared", "n1"]])?;
         host(cluster, CLIENTS, "shared")?.serving(&[PORT])?;
         Host::lab(cluster, "out")?.serving(&[PORT])?;
+        edit(cluster, json!({ "privateCIDRs": lab::outside::addresses(&cluster.lab) }))?;
         create(cluster, "Service", CLIENTS, "shared", service_spec("shared", PORT))?;
         edit(cluster, json!({ "sharedServices": ["default/kubernetes", "infra/shared"] }))?;
 

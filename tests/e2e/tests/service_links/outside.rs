@@ -58,6 +58,11 @@ fn tenants_reach_outside_hosts_and_nothing_of_the_cluster(cluster: &Cluster) -> 
         start_tenants(lab)?;
         let server = Host::lab(cluster, "out")?.serving(&[PORT])?;
         let addresses = lab::outside::addresses(lab);
+        let on_lan: Vec<_> = addresses.iter().map(|ip| SocketAddr::new(*ip, PORT)).collect();
+        closed(&host(cluster, "acme", "web")?, &on_lan)?;
+
+        // Even these open nothing of the cluster.
+        edit_link(cluster, json!({ "privateCIDRs": ["0.0.0.0/0", "::/0"] }))?;
         let web = ready_pod(lab, "acme", "web")?.source();
         for ip in addresses.iter().copied() {
             eventually("large transfers", || probe::outside(lab, &web, ip))?;

@@ -36,6 +36,21 @@ pub(in crate::compile) fn ranges(view: &dyn View) -> BTreeSet<IpNet> {
     ranges
 }
 
+/// The networks that nodes are attached to.
+pub(in crate::compile) fn node_networks(view: &dyn View) -> BTreeSet<IpNet> {
+    view.stores()
+        .linked::<Node>(Link::HostAddresses)
+        .flat_map(|node| host_addresses::networks(node))
+        .collect()
+}
+
+/// The addresses that have a role for any node.
+pub(in crate::compile) fn with_role(view: &dyn View, role: Role) -> BTreeSet<IpNet> {
+    let all =
+        view.stores().linked::<Node>(Link::HostAddresses).flat_map(|node| host_addresses::protected(node));
+    all.filter(|address| address.role == role).map(|address| address.ip.into()).collect()
+}
+
 pub(in crate::compile) fn default_subnets(view: &dyn View) -> Vec<IpNet> {
     let names = view.vpc_subnets(&view.config().cluster_router);
     names.iter().flat_map(|name| steering::cidrs(view, name)).collect()
@@ -50,4 +65,9 @@ pub(in crate::compile) fn api_addresses(view: &dyn View) -> Vec<IpNet> {
 /// link or an EgressIP cannot move it.
 pub(in crate::compile) fn runs_controllers(labels: &StringMap) -> bool {
     ["kube-ovn/role", "node-role.kubernetes.io/control-plane"].iter().any(|label| labels.contains_key(label))
+}
+
+/// Whether Kubernetes lets a node carry a service link, an EgressIP or a LoadBalancer address.
+pub(in crate::compile) fn can_carry_traffic(view: &dyn View, node: &Node) -> bool {
+    !node.network_unavailable && view.node(&node.meta.name).is_some_and(|node| node.ready)
 }

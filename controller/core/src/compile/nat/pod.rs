@@ -38,9 +38,7 @@ pub(in crate::compile) fn add<'a>(
             &format!("annotation {key} has no effect"),
             facts,
         );
-        if refusal.enforced {
-            return None;
-        }
+        return None;
     }
     let pairs = match check(view, pod, allocation, key, text) {
         Ok(pairs) => pairs,

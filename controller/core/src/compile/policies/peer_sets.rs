@@ -20,7 +20,7 @@ const ALL_TENANTS: &str = "all tenants";
 /// The domains whose sets a namespace's policies use.
 pub(in crate::compile) fn seen_from_namespace(view: &dyn View, namespace: &Arc<str>) -> Vec<Arc<str>> {
     let stores = view.stores();
-    if !stores.any_restricted() {
+    if stores.domains(None).next().is_none() {
         return vec![COMMON.into()];
     }
     let mut domains: BTreeSet<Arc<str>> = stores.domains(Some(namespace)).cloned().collect();
@@ -45,24 +45,13 @@ pub(in crate::compile) fn seen_from_domain(view: &dyn View, domain: Option<&Arc<
     }
 }
 
-/// The domains whose sets hold an address that a namespace's pod has in a subnet.
-pub(in crate::compile) fn observers<'a>(
-    view: &'a dyn View,
-    namespace: &Arc<str>,
-    subnet: &Arc<str>,
-) -> Vec<&'a str> {
-    let config = view.config();
+/// The domains whose sets hold the addresses that pods have in a subnet.
+pub(in crate::compile) fn observers<'a>(view: &'a dyn View, subnet: &Arc<str>) -> Vec<&'a str> {
     let Some(domain) = view.stores().domain(subnet) else { return vec![COMMON] };
     if !domain.networks.is_empty() {
         return domain.networks.iter().map(|network| &**network).chain([ALL_TENANTS]).collect();
     }
-    let serves_a_vpc = *namespace == config.namespace
-        && view.subnet(subnet).is_some_and(|subnet| *subnet.spec.vpc != *config.cluster_router);
-    if domain.overlaps && (serves_a_vpc || view.stores().is_restricted(namespace)) {
-        vec![&domain.name]
-    } else {
-        vec![COMMON]
-    }
+    if domain.overlaps { vec![&domain.name] } else { vec![COMMON] }
 }
 
 /// The name of a selector's sets in one domain, given that of its common sets.

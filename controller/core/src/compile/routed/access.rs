@@ -3,7 +3,7 @@
 use crds::spec::Routed;
 use crds::{names, net};
 
-use super::isolation::{self, BLOCKED, GRANT, OUTSIDE};
+use super::isolation::{self, BLOCKED, GRANT, LISTED, OUTSIDE, UNLISTED};
 use super::segment::Segment;
 use super::settings;
 use crate::compile::acl::{Addresses, Direction, Rule};
@@ -97,14 +97,18 @@ fn admit_external_clients(view: &dyn View, segment: &Segment<'_>, routed: &Route
 
 fn open_way_out(segment: &Segment<'_>, routed: &Routed, facts: &mut Facts) {
     rows::need(facts, SharedUnit::LinkOutside);
-    let to = |sets: &str, cidrs: &[String]| {
-        let addresses =
-            Addresses { sets: [sets.to_owned()].into(), cidrs: settings::cidrs(cidrs).into_iter().collect() };
+    let to = |sets: Option<&str>, cidrs: &[String]| {
+        let sets = sets.into_iter().map(String::from).collect();
+        let addresses = Addresses { sets, cidrs: settings::cidrs(cidrs).into_iter().collect() };
         Rule { destinations: vec![addresses], ..Rule::default() }
     };
 
-    for (_, matching) in to(outside::INTERNAL_SETS, &routed.blocked_cidrs).matches() {
-        isolation::deny(segment, Direction::Egress, BLOCKED, &matching, facts);
+    let blocked = to(Some(outside::INTERNAL_SETS), &routed.blocked_cidrs);
+    for (priority, rule) in [(BLOCKED, blocked), (UNLISTED, to(Some(outside::PRIVATE_SETS), &[]))] {
+        for (_, matching) in rule.matches() {
+            isolation::deny(segment, Direction::Egress, priority, &matching, facts);
+        }
     }
-    isolation::pass_rule(segment, Direction::Egress, OUTSIDE, &to(outside::UNICAST_SETS, &[]), facts);
+    isolation::pass_rule(segment, Direction::Egress, LISTED, &to(None, &routed.private_cidrs), facts);
+    isolation::pass_rule(segment, Direction::Egress, OUTSIDE, &to(Some(outside::UNICAST_SETS), &[]), facts);
 }

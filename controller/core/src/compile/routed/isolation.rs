@@ -12,7 +12,7 @@ use ovsdb::Value;
 use super::segment::{Segment, host_bits};
 use crate::compile::acl::{self, Direction, Rule};
 use crate::compile::admin_policy::LAST;
-use crate::compile::rows;
+use crate::compile::rows::{self, RowBuilder};
 use crate::compile::view::View;
 use crate::model::compiled::Facts;
 use crate::model::projected::SharedUnit;
@@ -26,8 +26,14 @@ pub(super) const GRANT: i64 = 970;
 const OTHER_BLOCK: i64 = 960;
 const SAME_BLOCK: i64 = 950;
 pub(super) const BLOCKED: i64 = 940;
+/// The private addresses that the class lists, and the others.
+pub(super) const LISTED: i64 = 936;
+pub(super) const UNLISTED: i64 = 933;
 pub(super) const OUTSIDE: i64 = 930;
 const REST: i64 = 920;
+
+/// Marks the ACLs of the Subnet's unit. After a rollback, a release without routed classes then leaves them alone.
+pub(crate) const OWNER: (&str, &str) = (rows::RULE_OWNER.0, "routed");
 
 /// Adds the ACLs of a segment's switch. Returns what its spec has in vain.
 pub(in crate::compile) fn rows(
@@ -39,37 +45,38 @@ pub(in crate::compile) fn rows(
     let segment = &Segment::named(view, name)?;
     let router = names::switch_port(name, &spec.vpc);
 
+    let add = |acl: RowBuilder, facts: &mut Facts| acl.ids(&[("parent", name), OWNER]).add(facts);
+    let deny = |direction, priority, matching: &str, facts: &mut Facts| {
+        add(denial(segment, direction, priority, matching), facts);
+    };
+    let pass = |direction, priority, matching: &str, facts: &mut Facts| {
+        passage(segment, direction, priority, matching).into_iter().for_each(|acl| add(acl, facts));
+    };
+
     for (direction, port) in [(Direction::Egress, "inport"), (Direction::Ingress, "outport")] {
-        pass(segment, direction, ROUTER, &format!("{port} == {router:?}"), facts);
-        pass(segment, direction, GRANT, "arp", facts);
-        deny(segment, direction, NEVER, "ip && eth.mcast", facts);
-        deny(segment, direction, REST, "1", facts);
+        pass(direction, ROUTER, &format!("{port} == {router:?}"), facts);
+        pass(direction, GRANT, "arp", facts);
+        deny(direction, NEVER, "ip && eth.mcast", facts);
+        deny(direction, REST, "1", facts);
 
         for net in segment.nets.iter() {
             let ip = rows::ip_field(&net.addr());
             let inside = format!("{ip}.src == {net} && {ip}.dst == {net}");
             let other_block = format!("{inside} && ({})", blocks_differ(net, segment.block_bits));
-            deny(segment, direction, OTHER_BLOCK, &other_block, facts);
-            pass(segment, direction, SAME_BLOCK, &inside, facts);
+            deny(direction, OTHER_BLOCK, &other_block, facts);
+            pass(direction, SAME_BLOCK, &inside, facts);
         }
 
         // Replies pass only if their connection is tracked, and OVN 25.03.0 tracks none that only matches `pass`.
-        direction.acl(&segment.switch(), LAST, "ip", "allow-related").add(facts);
+        add(direction.acl(&segment.switch(), LAST, "ip", "allow-related"), facts);
     }
 
     // Vips without an address of their own get one of block 0, which would connect their tenants.
     for net in segment.block(0) {
-        deny(
-            segment,
-            Direction::Egress,
-            NEVER,
-            &format!("{}.src == {net}", rows::ip_field(&net.addr())),
-            facts,
-        );
+        deny(Direction::Egress, NEVER, &format!("{}.src == {net}", rows::ip_field(&net.addr())), facts);
     }
     for gateway in net::parse_dual_ips(&spec.gateway).unwrap_or_default().iter() {
         pass(
-            segment,
             Direction::Egress,
             GRANT,
             &format!("{}.dst == {gateway} && icmp", rows::ip_field(&gateway)),
@@ -93,6 +100,17 @@ fn blocks_differ(segment: IpNet, block_bits: u8) -> String {
     (block_bits..host_bits(segment)).flat_map(differs).collect::<Vec<_>>().join(" || ")
 }
 
+fn denial(segment: &Segment<'_>, direction: Direction, priority: i64, matching: &str) -> RowBuilder {
+    let name = format!("{ACL_PREFIX}{}", segment.class);
+    direction
+        .acl(&segment.switch(), (0, priority), matching, "drop")
+        .whole("name", Value::optional(Some(&*name)))
+}
+
+fn passage(segment: &Segment<'_>, direction: Direction, priority: i64, matching: &str) -> Option<RowBuilder> {
+    segment.is_served.then(|| direction.acl(&segment.switch(), (0, priority), matching, "pass"))
+}
+
 pub(super) fn deny(
     segment: &Segment<'_>,
     direction: Direction,
@@ -100,11 +118,7 @@ pub(super) fn deny(
     matching: &str,
     facts: &mut Facts,
 ) {
-    let name = format!("{ACL_PREFIX}{}", segment.class);
-    direction
-        .acl(&segment.switch(), (0, priority), matching, "drop")
-        .whole("name", Value::optional(Some(&*name)))
-        .add(facts);
+    denial(segment, direction, priority, matching).add(facts);
 }
 
 pub(super) fn pass(
@@ -114,8 +128,8 @@ pub(super) fn pass(
     matching: &str,
     facts: &mut Facts,
 ) {
-    if segment.is_served {
-        direction.acl(&segment.switch(), (0, priority), matching, "pass").add(facts);
+    if let Some(acl) = passage(segment, direction, priority, matching) {
+        acl.add(facts);
     }
 }
 

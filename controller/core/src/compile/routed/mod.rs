@@ -15,11 +15,12 @@ pub(super) mod access;
 pub(super) mod blocks;
 pub(super) mod class;
 pub(crate) mod dns;
-pub(super) mod isolation;
+mod former;
+pub(crate) mod isolation;
 mod ranges;
 mod segment;
 mod settings;
-pub(super) mod shared;
+pub(crate) mod shared;
 pub(super) mod tenant;
 
 use std::sync::Arc;

@@ -15,8 +15,7 @@ use crate::model::watched::{Node, TenantNetworkClass};
 
 /// The CIDRs of the next segment, one for each family; `None` if a family has no room for two blocks.
 pub(super) fn next_segment(view: &dyn View, settings: &Settings<'_>) -> Option<Vec<IpNet>> {
-    let taken = taken(view, settings.class);
-    let free: Vec<_> = settings.ranges.iter().flat_map(|range| net::subtract(*range, &taken)).collect();
+    let free = free(view, settings);
 
     let first_fit = |family: Family, bits: u8| {
         let piece = free.iter().find(|net| Family::of(&net.addr()) == family && host_bits(**net) >= bits)?;
@@ -24,6 +23,12 @@ pub(super) fn next_segment(view: &dyn View, settings: &Settings<'_>) -> Option<V
     };
     let sizes = settings.block_bits + 1..=settings.block_bits + NUMBER_BITS;
     sizes.rev().find_map(|bits| settings.families().map(|family| first_fit(family, bits)).collect())
+}
+
+/// The parts of the class's ranges that nothing uses.
+pub(super) fn free(view: &dyn View, settings: &Settings<'_>) -> Vec<IpNet> {
+    let taken = taken(view, settings.class);
+    settings.ranges.iter().flat_map(|range| net::subtract(*range, &taken)).collect()
 }
 
 /// The Subnets of all VPCs, what the cluster itself uses, and the ranges of older routed classes.
@@ -35,6 +40,7 @@ fn taken(view: &dyn View, class: &TenantNetworkClass) -> Vec<IpNet> {
     taken.extend(service_link::subnet::cidrs(view));
     taken.extend(steering::peered(view, &view.config().cluster_router));
     taken.extend(cluster::api_addresses(view));
+    taken.extend(cluster::node_networks(view));
     for node in stores.linked::<Node>(Link::HostAddresses) {
         taken.extend(host_addresses::protected(node).map(|it| IpNet::from(it.ip)));
     }

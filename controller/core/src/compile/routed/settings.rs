@@ -78,6 +78,7 @@ fn check_access(routed: &Routed) -> Outcome {
     parse("clients.cidrs", &routed.clients.cidrs)?;
     parse("externalClients", &routed.external_clients)?;
     parse("blockedCIDRs", &routed.blocked_cidrs)?;
+    parse("privateCIDRs", &routed.private_cidrs)?;
 
     if let Some(name) = routed.clients.namespaces.iter().find(|name| !is_label(name.trim())) {
         return invalid(format!("routed.clients.namespaces: {name:?} is not the name of a namespace"));

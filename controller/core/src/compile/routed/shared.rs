@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use super::isolation::{self, GRANT};
 use super::segment::Segment;
-use crate::compile::acl::{Addresses, Direction, Rule};
+use crate::compile::acl::{self, Addresses, Direction, Rule};
+use crate::compile::lookup::pods;
 use crate::compile::report::{Outcome, conflict};
-use crate::compile::service_link::{clients, filters, shared};
+use crate::compile::service_link::{filters, shared};
 use crate::compile::view::View;
 use crate::compile::{cluster_dns, rows};
 use crate::model::compiled::{Facts, LINK_SET};
@@ -16,6 +18,9 @@ use crate::model::watched::{Parsed, Protocol, ServiceSpec};
 
 /// A packet of a TCP connection that was opened through a Service. It has the flag ACK, and not SYN.
 const OPEN: &str = "ct.est && ct_mark.natted == 1 && ct_mark.blocked == 0 && tcp.flags == 0x10/0x12";
+
+/// The start of the names of the address sets whose pods keep such connections.
+pub(crate) const CONNECTED_SETS: &str = "weir_link_connected_";
 
 /// The Service of an entry, if it can be shared.
 pub(super) fn find<'a>(view: &'a dyn View, entry: &str) -> Outcome<&'a Parsed<ServiceSpec>> {
@@ -52,14 +57,42 @@ pub(in crate::compile) fn compile(view: &dyn View, segment: &str, entry: &str, f
         // A change of an address set costs northd little, unlike one of an ACL.
         let sets = format!("{LINK_SET}shared_{}", digest(&(entry, protocol, port)));
         filters::address_sets(&sets, facts);
-        facts.entries.extend(addresses.into_iter().map(|ip| rows::address(&sets, ip)));
+        facts.entries.extend(addresses.iter().map(|ip| rows::address(&sets, *ip)));
         isolation::pass_rule(&segment, Direction::Egress, GRANT, &to(sets), facts);
 
         // A pod that leaves the Service, as in a blue/green switch, keeps its connections.
         if protocol == Protocol::Tcp {
-            for (_, matching) in to(clients::need_sets(&service.meta.namespace, facts)).matches() {
+            let sets = format!("{CONNECTED_SETS}{}", digest(&(entry, port)));
+            filters::address_sets(&sets, facts);
+            let connected = connected(view, &service.meta.namespace, &sets, addresses);
+            facts.entries.extend(connected.into_iter().map(|ip| rows::address(&sets, ip)));
+
+            for (_, matching) in to(sets).matches() {
                 isolation::pass(&segment, Direction::Egress, GRANT, &format!("{matching} && {OPEN}"), facts);
             }
         }
     }
+}
+
+/// The present endpoints, and the former ones that are still pods of the namespace. The address sets in the database
+/// are the only record of those.
+fn connected(
+    view: &dyn View,
+    namespace: &Arc<str>,
+    sets: &str,
+    mut present: BTreeSet<IpAddr>,
+) -> BTreeSet<IpAddr> {
+    let stores = view.stores();
+    let recorded = acl::FAMILIES
+        .into_iter()
+        .flat_map(|family| stores.entries_in_force(rows::address_set(sets, family).key));
+    let former: BTreeSet<IpAddr> = recorded.filter(|ip| !present.contains(ip)).collect();
+
+    if !former.is_empty() {
+        let router = &view.config().cluster_router;
+        let in_use =
+            stores.pods_in(namespace).flat_map(|pod| pods::addresses_in(view, namespace, &pod, router));
+        present.extend(in_use.filter(|ip| former.contains(ip)));
+    }
+    present
 }

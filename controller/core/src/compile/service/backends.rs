@@ -22,7 +22,6 @@ use crate::model::compiled::{Fields, Gate};
 use crate::model::isolation::RESTRICTED;
 use crate::model::projected::SubnetView;
 use crate::model::watched::Endpoint;
-use crate::stores::Refusal;
 
 /// The addresses of a pod's OVN ports, each with its VPC.
 fn addresses(view: &dyn View, namespace: &str, name: &str) -> Vec<(IpAddr, Arc<str>)> {
@@ -46,7 +45,7 @@ impl<'a> Service<'a> {
             ));
             return BTreeMap::new();
         }
-        let admits = |this: &Self, vpc: &str| this.refusal(vpc).is_none_or(|refusal| !refusal.enforced);
+        let admits = |this: &Self, vpc: &str| this.refusal(vpc).is_none();
         let annotated = spec.vpc.as_ref().filter(|vpc| self.has_router(vpc) && admits(self, vpc));
         let fallback = annotated.unwrap_or(&view.config().cluster_router);
         let mut by_vpc = self.place(fallback);
@@ -151,14 +150,14 @@ impl<'a> Service<'a> {
     /// Whether a VPC serves the Service. Pods that keep their ports in it also keep their Service.
     fn admit(&mut self, vpc: &str, backends: &mut Vec<Backend<'_>>) -> bool {
         let Some(refusal) = self.refusal(vpc) else { return true };
-        backends.retain(|backend| backend.own || !refusal.enforced);
+        backends.retain(|backend| backend.own);
         let effect = if backends.is_empty() {
             "the Service is not served there"
         } else {
             "only its running pods are served there"
         };
         restricted::report_refusal(&self.object, &self.spec.uid, &refusal, effect, &mut self.facts);
-        !refusal.enforced || !backends.is_empty()
+        !backends.is_empty()
     }
 
     /// Why the default VPC only stands in for the namespace's own network, which has other pools.
@@ -179,16 +178,14 @@ impl<'a> Service<'a> {
         view.vpc_subnets(vpc).iter().any(granted)
     }
 
-    fn refusal(&self, vpc: &str) -> Option<Refusal> {
+    fn refusal(&self, vpc: &str) -> Option<String> {
         let (view, namespace) = (self.view, &self.object.namespace);
         view.stores().vpc_refusal(view.config(), namespace, vpc).or_else(|| {
             let admitted = !self.restricted
                 || self.namespace_subnets().iter().any(|subnet| subnet.spec.vpc == vpc)
                 || self.has_grant_in(vpc);
-            (!admitted).then(|| Refusal {
-                message: format!("no subnet of Vpc {vpc} is granted to the restricted namespace {namespace}"),
-                enforced: true,
-            })
+            (!admitted)
+                .then(|| format!("no subnet of Vpc {vpc} is granted to the restricted namespace {namespace}"))
         })
     }
 

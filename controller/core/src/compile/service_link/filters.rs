@@ -35,7 +35,7 @@ pub(super) fn policy(router: &RowKey, (priority, action): (i64, &str), matching:
     .add(facts);
 }
 
-/// Adds a pair of address sets that entries fill. Their common name starts with [`LINK_SET`].
+/// Adds a pair of address sets that entries fill. Their common name starts with [`LINK_SET`], or another prefix that has entries.
 pub(in crate::compile) fn address_sets(name: &str, facts: &mut Facts) {
     for family in acl::FAMILIES {
         rows::root(Table::AddressSet, &rows::address_set(name, family).key).ids(&[OWNER]).add(facts);

@@ -1,4 +1,4 @@
-//! `natOutgoing`: a link as a VPC's way to hosts outside the cluster.
+//! `natOutgoing`: a link as a VPC's way to public addresses, and to the private ones that it lists.
 //!
 //! The link's router gives such connections its own address, and its node then treats them as a pod's. The inner switch
 //! filters their destinations, since it sees them before a shared Service turns them into addresses of the cluster.
@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use crds::net::{self, Family};
+use crds::protected::Role;
 use crds::service_link::SUBNET;
 use crds::spec::ServiceLink;
 use crds::{VpcSpec, names};
@@ -16,17 +17,30 @@ use super::{Link, filters, topology};
 use crate::compile::lookup::cluster;
 use crate::compile::report::{Outcome, conflict, invalid};
 use crate::compile::view::View;
-use crate::compile::{acl, routed, rows, steering};
+use crate::compile::{acl, interconnection, routed, rows, steering};
 use crate::model::compiled::{EntryFact, Facts, Kind, RowKey, Table};
 use crate::model::projected::SharedUnit;
 use crate::model::watched::TenantNetworkClass;
 use crate::model::{links, validate};
 
-/// The common names of two pairs of address sets. OVN ignores an ACL whose set is missing, so the one that allows uses
-/// a set of the same unit as the one that drops.
+/// The common names of three pairs of address sets. OVN ignores an ACL whose set is missing, so the one that allows uses
+/// a set of the same unit as those that drop.
 pub(in crate::compile) const UNICAST_SETS: &str = "weir_link_unicast";
+/// What no setting opens.
 pub(in crate::compile) const INTERNAL_SETS: &str = "weir_link_internal";
+/// What only `privateCIDRs` opens. The hosts there would take a tenant for the node whose address it has.
+pub(in crate::compile) const PRIVATE_SETS: &str = "weir_link_private";
 
+/// The ranges for private use, carrier-grade NAT, protocol assignments and benchmarks, and unique local addresses.
+const PRIVATE: [&str; 7] = [
+    "10.0.0.0/8",
+    "172.16.0.0/12",
+    "192.168.0.0/16",
+    "100.64.0.0/10",
+    "192.0.0.0/24",
+    "198.18.0.0/15",
+    "fc00::/7",
+];
 const UNICAST: [&str; 5] = ["0.0.0.0/1", "128.0.0.0/2", "192.0.0.0/3", "2000::/3", "fc00::/7"];
 const LOCAL: [&str; 4] = ["0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "fd77:6569:7200::/47"];
 /// The metadata services outside the link-local range, of Alibaba Cloud, Azure, AWS and Google Cloud.
@@ -34,18 +48,34 @@ const METADATA: [&str; 4] = ["100.100.100.200", "168.63.129.16", "fd00:ec2::/32"
 
 /// The priorities of the inner switch's ACLs, between those of [`filters`].
 const BLOCKED: i64 = 1000;
-const ALLOWED: i64 = 999;
-pub(super) const REST: i64 = 998;
+const LISTED: i64 = 999;
+const UNLISTED: i64 = 998;
+const ALLOWED: i64 = 997;
+pub(super) const REST: i64 = 996;
 
-/// Parses `blockedCIDRs`.
-pub(super) fn blocked(settings: &ServiceLink) -> Outcome<Vec<IpNet>> {
-    let parse = |text: &String| match rows::parse_net(text) {
-        Some(net) => Ok(net),
-        None => invalid(format!(
-            "serviceLink.blockedCIDRs: {text:?} is not a CIDR, so natOutgoing reaches nothing"
-        )),
-    };
-    settings.blocked_cidrs.iter().map(parse).collect()
+/// The CIDRs that a link's settings take from the public addresses, and add to them.
+pub(super) struct Exceptions {
+    blocked: Vec<IpNet>,
+    private: Vec<IpNet>,
+}
+
+impl Exceptions {
+    pub(super) fn parse(settings: &ServiceLink) -> Outcome<Self> {
+        let parse = |field: &str, texts: &[String]| -> Outcome<Vec<IpNet>> {
+            let parse = |text: &String| match rows::parse_net(text) {
+                Some(net) => Ok(net),
+                None => invalid(format!(
+                    "serviceLink.{field}: {text:?} is not a CIDR, so natOutgoing reaches nothing"
+                )),
+            };
+            texts.iter().map(parse).collect()
+        };
+
+        Ok(Self {
+            blocked: parse("blockedCIDRs", &settings.blocked_cidrs)?,
+            private: parse("privateCIDRs", &settings.private_cidrs)?,
+        })
+    }
 }
 
 /// The protocols that the link translates, and so the only ones that may leave. Later IPv6 fragments show none.
@@ -65,7 +95,7 @@ pub(super) fn add(link: &Link<'_>, spec: &VpcSpec, facts: &mut Facts) -> Outcome
     if let Some(other) = other_way_out(link, spec) {
         return conflict(format!("serviceLink.natOutgoing has no effect, because the network has {other}"));
     }
-    let blocked = blocked(link.settings)?;
+    let Exceptions { blocked, private } = Exceptions::parse(link.settings)?;
 
     rows::need(facts, SharedUnit::LinkOutside);
     let router = RowKey::new(Table::LogicalRouter, link.name().clone());
@@ -81,8 +111,13 @@ pub(super) fn add(link: &Link<'_>, spec: &VpcSpec, facts: &mut Facts) -> Outcome
         for destinations in acl::set_of(&blocked, family).into_iter().chain([set(INTERNAL_SETS)]) {
             acl::row(&switch, "from-lport", (0, BLOCKED), &to(&destinations), "drop").add(facts);
         }
-        let allowed = format!("{} && {}", to(&set(UNICAST_SETS)), protocols(ip));
-        acl::row(&switch, "from-lport", (0, ALLOWED), &allowed, "allow").add(facts);
+        acl::row(&switch, "from-lport", (0, UNLISTED), &to(&set(PRIVATE_SETS)), "drop").add(facts);
+
+        let listed = acl::set_of(&private, family).map(|cidrs| (LISTED, cidrs));
+        for (priority, destinations) in listed.into_iter().chain([(ALLOWED, set(UNICAST_SETS))]) {
+            let allowed = format!("{} && {}", to(&destinations), protocols(ip));
+            acl::row(&switch, "from-lport", (0, priority), &allowed, "allow").add(facts);
+        }
     }
 
     let to_link = names::router_port(&router.key, &switch.key);
@@ -97,7 +132,7 @@ pub(super) fn add(link: &Link<'_>, spec: &VpcSpec, facts: &mut Facts) -> Outcome
 }
 
 /// What else gives the VPC's router a default route.
-fn other_way_out(link: &Link<'_>, spec: &VpcSpec) -> Option<&'static str> {
+pub(super) fn other_way_out(link: &Link<'_>, spec: &VpcSpec) -> Option<&'static str> {
     let has_gateway = [Kind::VpcEgressGateway, Kind::VpcNatGateway].into_iter().any(|kind| {
         link.view.stores().linked_objects(kind, links::Link::Vpc(link.name().clone())).next().is_some()
     });
@@ -124,6 +159,12 @@ pub(in crate::compile) fn compile(view: &dyn View, facts: &mut Facts) {
     fill(INTERNAL_SETS, internal, facts);
     fill(UNICAST_SETS, UNICAST.into_iter().filter_map(rows::parse_net).collect(), facts);
 
+    let mut private = cluster::node_networks(view);
+    private.extend(cluster::with_role(view, Role::Gateway));
+    private.extend(interconnection::learned_prefixes(view));
+    private.extend(PRIVATE.into_iter().filter_map(rows::parse_net));
+    fill(PRIVATE_SETS, private, facts);
+
     // A packet that connection tracking finds invalid keeps the tenant's address, which may be another pod's here.
     let router = RowKey::new(Table::LogicalRouter, view.config().cluster_router.clone());
     let port = names::router_port(&router.key, SUBNET);
@@ -137,11 +178,17 @@ pub(in crate::compile) fn compile(view: &dyn View, facts: &mut Facts) {
     }
 }
 
-fn fill(sets: &str, nets: BTreeSet<IpNet>, facts: &mut Facts) {
+/// Adds a pair of address sets with these CIDRs.
+pub(in crate::compile) fn fill(sets: &str, nets: BTreeSet<IpNet>, facts: &mut Facts) {
     filters::address_sets(sets, facts);
-    facts.entries.extend(nets.into_iter().map(|net| EntryFact {
+    facts.entries.extend(nets.into_iter().map(|net| entry(sets, net)));
+}
+
+/// A CIDR in one of a pair of address sets.
+pub(in crate::compile) fn entry(sets: &str, net: IpNet) -> EntryFact {
+    EntryFact {
         row: rows::address_set(sets, Family::of(&net.addr())),
         key: rows::net_text(net.trunc()).into(),
         value: None,
-    }));
+    }
 }

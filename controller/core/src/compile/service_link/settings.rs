@@ -45,7 +45,7 @@ fn problems(view: &dyn View, settings: &ServiceLink) -> Vec<Problem> {
     let mut checks = vec![check_cluster(view), clients::check(&settings.export_to)];
     checks.extend(settings.dns.iter().map(|dns| dns::check(view, dns)));
     checks.extend(settings.shared_services.iter().map(|entry| shared::find(view, entry).map(drop)));
-    checks.push(outside::blocked(settings).map(drop));
+    checks.push(outside::Exceptions::parse(settings).map(drop));
     checks.push(placement::check(view, settings));
     checks.into_iter().filter_map(Result::err).collect()
 }

@@ -6,12 +6,12 @@ use crds::net::{self, DualNets};
 use ipnet::IpNet;
 use serde_json::json;
 
-use super::{Network, peers};
+use super::{Network, peers, ranges};
 use crate::compile::lookup::cluster;
 use crate::compile::report::{self, Outcome, invalid, problem};
 use crate::compile::view::View;
-use crate::compile::{acl, routed, rows, service_link, steering};
-use crate::model::compiled::{Facts, Kind, RowKey, Table};
+use crate::compile::{routed, rows, service_link, steering};
+use crate::model::compiled::{Facts, Kind};
 use crate::model::isolation::RESTRICTED;
 use crate::model::projected::EXTERNAL_TAKES;
 use crate::model::review::{Cause, Missing};
@@ -20,12 +20,11 @@ use crate::model::watched::{Node, TenantNetworkClass};
 pub(super) const NOT_ALLOWED: &str = "NotAllowed";
 /// The fewest host bits of a network: its gateway and DNS take three addresses.
 const HOST_BITS: u8 = 3;
-/// The tier and priority of the ACLs for `exclusiveCIDRs`.
-const REJECT_RANK: (i64, i64) = (0, 1000);
 
 pub(in crate::compile) fn compile(view: &dyn View, class: &TenantNetworkClass, facts: &mut Facts) {
     let check = || {
         allowed(class)?;
+        crate::compile::aliases::check(view, class)?;
         let name = &class.spec.external_subnet;
         if !name.is_empty()
             && report::subnet(view, name)?.spec.vlan.is_empty()
@@ -39,28 +38,7 @@ pub(in crate::compile) fn compile(view: &dyn View, class: &TenantNetworkClass, f
     let worst = outcomes.into_iter().filter_map(Result::err).min_by_key(|problem| !problem.is_invalid());
     report::status(facts, class, &worst.map_or(Ok(()), Err), json!({}));
     if class.spec.exclusive_cidrs {
-        reject_in_default_vpc(view, class, facts);
-    }
-}
-
-/// A client that dials a tenant's endpoint would otherwise leave through its node, and time out on the physical network.
-fn reject_in_default_vpc(view: &dyn View, class: &TenantNetworkClass, facts: &mut Facts) {
-    let join = &view.config().node_switch;
-    if report::subnet(view, join).is_err() {
-        return;
-    }
-
-    let in_use: Vec<IpNet> = cluster::ranges(view).into_iter().collect();
-    let ranges = class.spec.allowed_cidrs.iter().filter_map(|text| rows::parse_net(text));
-    let cidrs = ranges.flat_map(|range| net::subtract(range, &in_use)).collect();
-    let rule = acl::Rule {
-        destinations: vec![acl::Addresses { cidrs, ..acl::Addresses::default() }],
-        ..acl::Rule::default()
-    };
-
-    let switch = RowKey::new(Table::LogicalSwitch, join.clone());
-    for (_, matching) in rule.matches() {
-        acl::row(&switch, "to-lport", REJECT_RANK, &matching, "reject").add(facts);
+        ranges::add_class(view, class, facts);
     }
 }
 
@@ -127,6 +105,7 @@ pub(super) fn check_cidrs(view: &dyn View, class: &TenantNetworkClass, nets: Dua
         ("a subnet of the default VPC", cluster::default_subnets(view)),
         ("the range of a routed class", routed::class::all_ranges(view)),
         ("the address of a node", node_addresses(view)),
+        ("a network of a node", cluster::node_networks(view).into_iter().collect()),
         ("an address of the API server", cluster::api_addresses(view)),
     ];
     for net in nets.iter() {

@@ -10,6 +10,7 @@ mod link;
 mod members;
 mod objects;
 mod peers;
+pub(super) mod ranges;
 
 use std::sync::Arc;
 
@@ -136,6 +137,7 @@ fn create(view: &dyn View, object: &TenantNetwork, status: &mut Value, facts: &m
         network.admit(view)?;
     }
     class::report_overlap(view, &network, facts);
+    ranges::add_network(network.nets, facts);
     let uplink = external::uplink(view, &network);
     let subnet = uplink.as_ref().ok().and_then(Option::as_deref);
     let (namespaces, peers) = (members::namespaces(view, &network), peers::of(view, &network));

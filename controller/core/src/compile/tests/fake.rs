@@ -70,11 +70,9 @@ pub(crate) fn config(families: Families) -> Config {
         lb_prefer_local: false,
         drop_invalid: false,
         enable_np: true,
-        enable_anp: false,
         np_lax: false,
         underlay: crate::model::io::DefaultUnderlay { provider: "provider".into(), ..Default::default() },
         enable_ecmp: false,
-        port_security: false,
         keep_vm_ip: true,
         live_migration: true,
         ls_dnat_mod_dl_dst: true,
@@ -166,11 +164,13 @@ impl Cluster {
             ready: true,
             silent: false,
             namesake: None,
+            conntrack_size: None,
         };
         cluster.nodes.insert("n-1".into(), Arc::new(node));
         cluster.hold("node-n-1", "join", families.v4("100.64.0.2"), families.v6("fd00:100:64::2"), 1);
         let pod = PodView {
             previous_ips: Default::default(),
+            privilege: Default::default(),
             uid: "pod-uid".into(),
             node: "n-1".into(),
             wants_network: true,

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use crds::BfdPortStatus;
 use serde_json::json;
 
-use super::rows;
+use super::{conntrack, rows};
 use crate::compile::view::View;
 use crate::model::compiled::{Column, Facts, Fields, Gate, Kind, ObjectRef, Table};
 use crate::model::projected::{Balancer, VpcView};
@@ -97,11 +97,13 @@ fn router(view: &dyn View, name: &str, spec: &crds::VpcSpec, facts: &mut Facts) 
         || subnets.iter().any(|s| view.subnet(s).is_some_and(|s| s.spec.u2o_interconnection));
     let options = [("mac_binding_age_threshold", "300"), ("dynamic_neigh_routers", "true")];
     const LEARNING: &str = "always_learn_from_arp_request";
-    let options = if learns {
-        Column::map_without(options, &[LEARNING])
-    } else {
-        Column::keys(options.into_iter().chain([(LEARNING, "false")]))
-    };
+    let limit = conntrack::of_router(view, name).map(|limit| limit.to_string());
+    let options = options
+        .into_iter()
+        .chain((!learns).then_some((LEARNING, "false")))
+        .chain(limit.as_deref().map(|limit| (conntrack::LIMIT, limit)));
+
+    let options = Column::map_without(options, &[LEARNING, conntrack::LIMIT]);
     rows::root(Table::LogicalRouter, name).ids(&[]).column("options", options).add(facts);
 }
 

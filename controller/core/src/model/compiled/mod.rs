@@ -46,9 +46,17 @@ impl RowKey {
             Table::LoadBalancer => Some("vips"),
             Table::ChassisTemplateVar => Some("variables"),
             Table::AddressSet
-                if [SELECTOR_SET, BLOCKED_SET, CLUSTER_IP_SET, LINK_SET, VIP_SET, PREVIOUS_SET]
-                    .iter()
-                    .any(|set| self.key.starts_with(set))
+                if [
+                    SELECTOR_SET,
+                    BLOCKED_SET,
+                    CLUSTER_IP_SET,
+                    LINK_SET,
+                    VIP_SET,
+                    PREVIOUS_SET,
+                    RANGES_SET,
+                ]
+                .iter()
+                .any(|set| self.key.starts_with(set))
                     || crds::egress::owner_of_set(&self.key).is_some()
                     || (self.key.starts_with(SECURITY_GROUP) && self.key.contains(".associated.v")) =>
             {
@@ -61,6 +69,8 @@ impl RowKey {
 
 /// Name prefix of the address sets of selected pods.
 pub(crate) const SELECTOR_SET: &str = "ovn.sel.";
+/// Name prefix of the address sets that keep packets for tenants' CIDRs off the physical network.
+pub(crate) const RANGES_SET: &str = "weir_ranges_";
 /// Name prefix of the address sets of service links.
 pub(crate) const LINK_SET: &str = "weir_link_";
 /// Name prefix of the address sets of virtual IPs that leave through their node.

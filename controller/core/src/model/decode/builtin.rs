@@ -8,8 +8,8 @@ use super::wire::{
 use super::{BadObject, Decoder, Raw, parsed};
 use crate::model::compiled::Kind;
 use crate::model::watched::{
-    ConfigMap, DNS_SETTINGS, EXTERNAL_SETTINGS, Meta, NAT_SETTINGS, NAT_SWITCH, Nad, Namespace, Node, Pod,
-    Workload,
+    COREFILE, ConfigMap, DNS_SETTINGS, EXTERNAL_SETTINGS, LONGEST_COREFILE, Meta, NAT_SETTINGS, NAT_SWITCH,
+    Nad, Namespace, Node, Pod, Workload,
 };
 
 impl Decoder {
@@ -25,6 +25,7 @@ impl Decoder {
             ipv4: status.ip(),
             ipv6: status.ip(),
             probed: spec.is_probed(),
+            privilege: spec.privilege(),
             ready: generated && raw.status::<WireNodeStatus>()?.is_ready(),
             named_ports: super::share_small(&mut self.ports, &ports, ports.iter().map(|it| it.name.len())),
             node: self.optional(spec.node_name),
@@ -56,8 +57,17 @@ impl Decoder {
         let read = meta.annotations.contains_key(keys::APPLIED_HASH)
             || [DNS_SETTINGS, NAT_SWITCH, NAT_SETTINGS, EXTERNAL_SETTINGS, crds::interconnection::CONFIG_MAP]
                 .contains(&&*meta.name);
-        let wire: WireConfigMap = raw.parse("data", read.then_some(raw.json))?;
-        Ok(parsed(wire.data.unwrap_or_default(), meta))
+        let wire: WireConfigMap =
+            raw.parse("data", (read || raw.json.contains(COREFILE)).then_some(raw.json))?;
+
+        let mut data = wire.data.unwrap_or_default();
+        if !read {
+            data.retain(|key, _| key == COREFILE);
+            let is_too_long =
+                |text: &&mut String| text.len() > LONGEST_COREFILE && &*meta.namespace != "kube-system";
+            data.values_mut().filter(is_too_long).for_each(|text| *text = String::new());
+        }
+        Ok(parsed(data, meta))
     }
 
     pub(crate) fn namespace(&mut self, meta: Meta, _: &Raw<'_>) -> Result<Namespace, BadObject> {

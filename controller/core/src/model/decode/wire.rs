@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
-use crate::model::watched::{NadKind, NamedPort};
+use crate::model::watched::{NadKind, NamedPort, Privilege};
 
 #[derive(Deserialize)]
 pub(super) struct Wire<'a> {
@@ -63,6 +63,33 @@ struct WireContainer {
     liveness_probe: Option<WireHandler>,
     readiness_probe: Option<WireHandler>,
     lifecycle: Option<WireLifecycle>,
+    security_context: Option<WireSecurityContext>,
+}
+
+#[derive(Deserialize)]
+struct WireSecurityContext {
+    privileged: Option<bool>,
+    capabilities: Option<WireCapabilities>,
+}
+
+#[derive(Deserialize)]
+struct WireCapabilities {
+    add: Option<Vec<String>>,
+}
+
+impl WireSecurityContext {
+    fn privilege(&self) -> Privilege {
+        if self.privileged == Some(true) {
+            return Privilege::Node;
+        }
+
+        // Container runtimes take any letter case.
+        let mut added = self.capabilities.iter().flat_map(|capabilities| &capabilities.add).flatten();
+        let grants = |name: &String| {
+            ["NET_ADMIN", "CAP_NET_ADMIN", "ALL"].iter().any(|it| it.eq_ignore_ascii_case(name))
+        };
+        if added.any(grants) { Privilege::Network } else { Privilege::None }
+    }
 }
 
 #[derive(Deserialize)]
@@ -81,6 +108,13 @@ struct WireHandler {
 }
 
 impl WirePodSpec {
+    /// Init containers count, since they can set up addresses and routes.
+    pub(super) fn privilege(&self) -> Privilege {
+        let containers = self.containers.iter().chain(&self.init_containers).flatten();
+        let contexts = containers.filter_map(|container| container.security_context.as_ref());
+        contexts.map(WireSecurityContext::privilege).max().unwrap_or_default()
+    }
+
     /// Whether the kubelet connects to the pod for a probe or a hook.
     pub(super) fn is_probed(&self) -> bool {
         let containers = self.containers.iter().chain(&self.init_containers).flatten();

@@ -41,6 +41,8 @@ pub(crate) enum SharedUnit {
     RoutedDns,
     /// The ACLs that keep forbidden connections blocked, by subnet and ACL direction.
     Revocation(Arc<str>, &'static str),
+    /// The ACLs that keep packets for the CIDRs of TenantNetworks off the physical network.
+    TenantRanges,
     /// The policies by which virtual IPs leave through the node of the pod that holds them.
     VipEgress,
 }

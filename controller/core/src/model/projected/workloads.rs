@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crds::net::DualIps;
 
-use crate::model::watched::StringMap;
+use crate::model::watched::{Privilege, StringMap};
 
 /// The view of a pod: what its port depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,9 +29,16 @@ pub(crate) struct PodView {
     pub(crate) networks: bool,
     /// The addresses that it has from the plugin from which the cluster is switching.
     pub(crate) previous_ips: DualIps,
+    /// What it may do while it is alive. A pod on the host network has its node's reach.
+    pub(crate) privilege: Privilege,
 }
 
 impl PodView {
+    /// Whether it runs a VM.
+    pub(crate) fn runs_machine(&self) -> bool {
+        self.owner.as_ref().is_some_and(|(kind, _)| &**kind == INSTANCE)
+    }
+
     /// The VM that the pod runs, after which its ports are named with `--keep-vm-ip`.
     pub(crate) fn machine(&self, config: &crate::model::io::Config) -> Option<&Arc<str>> {
         let (kind, name) = self.owner.as_ref()?;
@@ -82,6 +89,8 @@ pub(crate) struct NodeView {
     pub(crate) silent: bool,
     /// Another node with the same port group names, in which dashes become dots.
     pub(crate) namesake: Option<Arc<str>>,
+    /// The size of its conntrack table, once its daemon has reported it.
+    pub(crate) conntrack_size: Option<u32>,
 }
 
 /// A secondary interface of a pod.

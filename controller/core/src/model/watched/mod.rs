@@ -68,6 +68,7 @@ impl Meta {
             keys::ALLOCATED,
             keys::CHASSIS,
             keys::CIDR,
+            keys::CONNTRACK_SIZE,
             keys::EXCLUDE_IPS,
             keys::GATEWAY,
             keys::GATEWAY_CONFIG,
@@ -162,6 +163,19 @@ pub(crate) struct Pod {
     pub(crate) ipv4: Option<std::net::Ipv4Addr>,
     /// The IPv6 address in `status.podIPs`.
     pub(crate) ipv6: Option<std::net::Ipv6Addr>,
+    /// What its most powerful container may do.
+    pub(crate) privilege: Privilege,
+}
+
+/// What a container may do beyond using its pod's network.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Privilege {
+    #[default]
+    None,
+    /// It has `NET_ADMIN`, and so may be a router or have further addresses.
+    Network,
+    /// It is privileged.
+    Node,
 }
 
 /// A node.
@@ -179,6 +193,13 @@ pub(crate) struct Node {
     /// Condition NetworkUnavailable is True.
     #[serde(default)]
     pub(crate) network_unavailable: bool,
+}
+
+impl Node {
+    /// The size of its conntrack table, once its daemon has reported it.
+    pub(crate) fn conntrack_size(&self) -> Option<u32> {
+        self.meta.annotations.get(keys::CONNTRACK_SIZE)?.parse().ok().filter(|size| *size > 0)
+    }
 }
 
 /// A namespace.

@@ -1,8 +1,8 @@
 //! The flow budgets of NetworkPolicies, and of the Services of restricted namespaces.
 //!
-//! An object over its own budget, or in a namespace over its budget, gets no new rows. Those that the database
-//! already has stay while the spec asks for them. The database is the only record, so a restart, an upgrade and a
-//! lowered budget are the same case.
+//! An object over its own budget, or in a restricted namespace over its budget, gets no new rows. Those that the
+//! database already has stay while the spec asks for them. The database is the only record, so a restart, an upgrade
+//! and a lowered budget are the same case.
 
 mod block_lists;
 mod policies;
@@ -31,6 +31,8 @@ struct Charge {
     flows: u64,
     /// The part of them that is for a policy's CIDRs and ports.
     listed: u64,
+    /// It is a policy over its own budget that has rules in force.
+    is_oversized: bool,
     /// These count once for the namespace.
     selectors: BTreeSet<PodSelector>,
 }
@@ -49,6 +51,8 @@ impl Charge {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Exceeded {
     Total,
+    /// The total of a namespace that is not restricted, which only gets a warning.
+    Trusted,
     /// A node rewrites the flows of all of a policy's CIDRs and ports at once, whenever one of its pods starts or ends.
     Listed,
 }
@@ -60,6 +64,8 @@ pub(super) struct Budgets {
     totals: BTreeMap<Arc<str>, u64>,
     /// The sums of [`Charge::listed`].
     listed: BTreeMap<Arc<str>, u64>,
+    /// The namespaces with oversized policies.
+    oversized: Index<Arc<str>, ()>,
     /// The namespaces whose totals may have changed.
     charged: BTreeSet<Arc<str>>,
     over: Store<Arc<str>, (), Exceeded>,
@@ -79,6 +85,7 @@ impl Budgets {
             selectors: Index::default(),
             totals: BTreeMap::new(),
             listed: BTreeMap::new(),
+            oversized: Index::default(),
             charged: BTreeSet::new(),
             over: Store::new(StoreKey::Budget),
             in_force: Store::new(StoreKey::AclsInForce),
@@ -122,6 +129,9 @@ impl Budgets {
         self.totals.extend((total > 0).then(|| (namespace.clone(), total)));
         let listed = self.listed.remove(&namespace).unwrap_or_default() + new.listed - old.listed;
         self.listed.extend((listed > 0).then(|| (namespace.clone(), listed)));
+        if new.is_oversized != old.is_oversized {
+            self.oversized.count(namespace.clone(), (), new.is_oversized);
+        }
 
         self.charges.extend((new.flows > 0).then_some((object, new)));
         self.charged.insert(namespace);
@@ -156,14 +166,19 @@ impl Stores {
     }
 
     fn compare_totals(&self, namespace: &Arc<str>) -> Option<Exceeded> {
+        let is_restricted = self.reader().is_restricted(namespace);
         let total = self.budgets.totals.get(namespace).copied().unwrap_or_default();
         if cost::exceeds(total, self.isolation.namespace_flow_budget) {
-            return Some(Exceeded::Total);
+            return Some(if is_restricted { Exceeded::Total } else { Exceeded::Trusted });
         }
 
-        let listed = self.budgets.listed.get(namespace).copied().unwrap_or_default();
-        let is_over = cost::exceeds(listed, self.isolation.tenant_flow_budget)
-            && self.reader().is_restricted(namespace);
+        // One oversized policy, which may be older than the budget, leaves room for the others. If more did, a tenant
+        // could bring any number of lists into force by enlarging each afterwards.
+        let mut listed = self.budgets.listed.get(namespace).copied().unwrap_or_default();
+        if self.budgets.oversized.get(namespace.clone()).next().is_some() {
+            listed = listed.saturating_sub(self.reader().object_budget(namespace));
+        }
+        let is_over = is_restricted && cost::exceeds(listed, self.isolation.tenant_flow_budget);
         is_over.then_some(Exceeded::Listed)
     }
 
@@ -199,9 +214,20 @@ impl Stores {
 }
 
 impl StoreReader<'_> {
-    /// Whether a namespace's objects together exceed its budget.
+    /// Whether a restricted namespace's objects together exceed its budget.
     pub(crate) fn is_over_budget(self, namespace: &Arc<str>) -> bool {
-        self.exceeded(namespace).is_some()
+        self.exceeded(namespace).is_some_and(|exceeded| exceeded != Exceeded::Trusted)
+    }
+
+    /// The warning for any other namespace whose policies do.
+    pub(crate) fn trusted_excess(self, namespace: &Arc<str>) -> Option<String> {
+        (self.exceeded(namespace) == Some(Exceeded::Trusted)).then(|| {
+            format!(
+                "its NetworkPolicies need more than --namespace-flow-budget={} flows on a node; they are enforced, \
+                 but can delay other changes there",
+                self.isolation().namespace_flow_budget
+            )
+        })
     }
 
     fn exceeded(self, namespace: &Arc<str>) -> Option<Exceeded> {
@@ -231,6 +257,7 @@ impl StoreReader<'_> {
         }
 
         Some(match self.exceeded(namespace)? {
+            Exceeded::Trusted => return None,
             Exceeded::Total => format!(
                 "namespace {namespace} needs more than --namespace-flow-budget={} flows on a node, this {what} about {flows}",
                 settings.namespace_flow_budget

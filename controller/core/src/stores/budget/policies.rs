@@ -126,7 +126,7 @@ impl<'a> StoreReader<'a> {
         let estimate = self.estimate(policy);
         match cost::exceeds(estimate.total(), budget) {
             true if self.in_force(policy).next().is_none() => Charge::flat(cost::ISOLATION),
-            true => Charge { listed: budget, ..Charge::flat(budget) },
+            true => Charge { listed: budget, is_oversized: true, ..Charge::flat(budget) },
             false => estimate,
         }
     }

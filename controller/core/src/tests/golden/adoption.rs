@@ -155,9 +155,10 @@ fn without(row: &Row, gone: &BTreeSet<ovsdb::Uuid>) -> Vec<(String, Column)> {
 }
 
 /// The rows that Weir adds for a private subnet, distributed subnets and a node, as table and name or match.
-const BESIDE: [(&str, &str); 8] = [
+const BESIDE: [(&str, &str); 9] = [
     ("ACL", "ct.est && ct_mark.blocked == 1"),
     ("ACL", "ct.est && ct_mark.blocked == 1"),
+    ("ACL", "ip"),
     ("ACL", "ip4.src == $weir_nodes_v4"),
     ("ACL", "ip4.src == 100.64.0.0/16"),
     ("Address_Set", "weir_nodes_v4"),
@@ -190,7 +191,18 @@ fn check(bench: &Bench, legacy: &Legacy) {
             _ if row.table == "NB_Global" => {}
             _ => {
                 let new = new.unwrap_or_else(|| panic!("{row:?} is gone"));
-                assert_eq!(without(old, &gone), without(new, &gone), "{row:?}");
+                let mut expected = without(old, &gone);
+                // A baseline policy comes after what a private subnet admits.
+                if row.class == Class::Ours && row.table == "ACL" && old.i64("priority") == Some(1001) {
+                    expected.iter_mut().find(|(name, _)| name == "action").unwrap().1 =
+                        Column::string("pass");
+                }
+                // Kube-OVN leaves port security off.
+                if row.class == Class::Ours && old.map_get("external_ids", "pod").is_some() {
+                    expected.iter_mut().find(|(name, _)| name == "port_security").unwrap().1 =
+                        old.get("addresses").unwrap().clone();
+                }
+                assert_eq!(expected, without(new, &gone), "{row:?}");
             }
         }
     }
@@ -340,6 +352,11 @@ fn kube_ovn_state_is_adopted_unchanged() {
             .iter()
             .any(|column| difference.starts_with(&format!("Logical_Router.{column}")))
     });
+    let secured =
+        found.iter().filter(|it| it.starts_with("Logical_Switch_Port.port_security: {} is now")).count();
+    assert_eq!(secured, 5, "each pod's port gets port security");
+    found.retain(|difference| !difference.starts_with("Logical_Switch_Port.port_security: {} is now"));
+
     let listed = [
         "Load_Balancer.options:ct_flush",
         "Load_Balancer.options:reject",

@@ -41,6 +41,7 @@ mod underlay;
 mod user_errors;
 mod validation;
 mod vips;
+mod widened;
 mod worked;
 
 use serde_json::{Value, json};
@@ -132,6 +133,11 @@ fn annotate(bench: &mut Bench, object: &ObjectRef, pairs: Value) {
 fn keys(pairs: Value) -> Value {
     let pairs = pairs.as_object().unwrap().iter();
     pairs.map(|(key, value)| (format!("ovn.kubernetes.io/{key}"), value.clone())).collect()
+}
+
+/// The labels of a tenant's namespace.
+fn restricted_labels() -> Value {
+    json!({ crds::keys::ISOLATION_LABEL: "restricted", "pod-security.kubernetes.io/enforce": "baseline" })
 }
 
 /// The message of an object's latest warning event.

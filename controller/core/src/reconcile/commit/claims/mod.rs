@@ -13,6 +13,7 @@
 //! - `NB_Global`: Sets `external_ids` `kube-ovn-version` and `weir-epoch`, and the option
 //!   `northd-backoff-interval-ms`.
 //! - The external switch and its ports, if a Subnet has that name: Adds `external_ids:weir-owner`.
+//! - Pods' ports: Turns on port security, except for the pods that are exempt.
 //! - Ports of secondary networks and Vips: Adds `external_ids` `provider` and `vip`. A stale secondary port without a
 //!   pod stays.
 //! - Distributed subnets: Replaces the port group and router policies of each subnet and node by those of the node.
@@ -42,7 +43,7 @@
 //! status.
 //!
 //! Without Services, NetworkPolicies and underlay subnets, every node's flows stay identical apart from those source
-//! routes, policies and ACLs, and the meters on packets to ovn-controller. With them, flows change, but addresses,
+//! routes, policies and ACLs, port security, and the meters on packets to ovn-controller. With them, flows change, but addresses,
 //! MACs and VLAN tags do not.
 
 use std::net::IpAddr;
@@ -121,7 +122,7 @@ pub(crate) fn claim(config: &Config, table: Table, row: &Row, holder: Option<Hol
     let parent = holder.map(|holder| holder.name);
     if tenants::claim(table, &row, parent)
         || isolation::claim(table, &row, parent)
-        || policies::admin(config, table, &row, parent)
+        || policies::admin(table, &row, parent)
     {
         return true;
     }

@@ -1,7 +1,8 @@
-//! The rows of SecurityGroups, NAT and load balancer rules, gateways and service links.
+//! The rows of SecurityGroups, NAT and load balancer rules, gateways, service links and routed classes.
 
 use super::TaggedRow;
 use crate::compile::gateway::{EGRESS_ID, NAT_ID};
+use crate::compile::routed::isolation;
 use crate::compile::rows::RULE_OWNER;
 use crate::compile::service_link;
 use crate::model::compiled::{SECURITY_GROUP, Table};
@@ -18,6 +19,7 @@ pub(super) fn claim(table: Table, row: &TaggedRow<'_>, parent: Option<&str>) -> 
         }
         Table::Acl => {
             parent.is_some_and(|group| group.starts_with(SECURITY_GROUP) && row.is("parent", group))
+                || row.is(isolation::OWNER.0, isolation::OWNER.1)
         }
         Table::Policy => of_gateway() || of_rule(),
         Table::Bfd => of_gateway(),

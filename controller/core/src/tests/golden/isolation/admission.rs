@@ -3,7 +3,6 @@
 use rstest::rstest;
 
 use super::*;
-use crate::model::isolation::VpcMode;
 
 /// Vpc `red` of another namespace, with a subnet, a pool and a Vip.
 fn foreign_vpc() -> Bench {
@@ -84,35 +83,28 @@ fn an_attachment_and_a_service_are_refused_too() {
 }
 
 #[test]
-fn a_new_cluster_enforces_and_an_older_one_warns() {
+fn the_list_holds_in_a_cluster_that_had_the_mode_warn() {
     let (mut bench, default) = (foreign_vpc(), vpc("ovn-cluster"));
-    let recorded = |bench: &Bench| {
-        bench.api.annotation(&default, "ovn.kubernetes.io/vpc_namespaces").unwrap().to_owned()
-    };
-    let inside = || json!({ "logical_switch": "inside" });
-    annotate(&mut bench, &default, json!({ "vpc_namespaces": null }));
-    assert_eq!(recorded(&bench), "enforce", "a running controller restores it");
-
     bench.processes[0].paused = true;
-    annotate(&mut bench, &default, json!({ "vpc_namespaces": null }));
+    annotate(&mut bench, &default, json!({ "vpc_namespaces": "warn" }));
+    edit(&mut bench, &default, json!({ "spec": { "access": { "vpcNamespaces": "warn" } } }));
     restart(&mut bench, Isolation::default());
-    assert!(start(&mut bench, "a", inside()).is_some() && warnings(&bench).contains("would refuse"));
+
+    assert_eq!(start(&mut bench, "a", json!({ "logical_switch": "inside" })), None);
+    assert!(bench.warned(&default, &["spec.access.vpcNamespaces", "always enforced"]));
+    admit(&mut bench, &["red", "web"]);
+    assert!(address(&bench, "a").is_some());
+}
+
+#[test]
+fn no_pod_enters_the_join_subnet() {
+    let mut bench = two_nodes();
     for (name, request) in
         [("joiner", json!({ "logical_switch": "join" })), ("forger", forged("join", "100.64.0.77"))]
     {
         assert_eq!(start(&mut bench, name, request), None);
         assert!(bench.warned(&pod(name), &["reserved for nodes"]));
     }
-    restart(&mut bench, Isolation { vpc_namespaces: Some(VpcMode::Enforce), ..Isolation::default() });
-    assert_eq!((start(&mut bench, "b", inside()), &*recorded(&bench)), (None, "warn"));
-
-    restart(&mut bench, Isolation::default());
-    annotate(&mut bench, &default, json!({ "vpc_namespaces": "Enforce" }));
-    assert_eq!(start(&mut bench, "c", inside()), None);
-    annotate(&mut bench, &default, json!({ "vpc_namespaces": "warn" }));
-    assert!(address(&bench, "c").is_some());
-    restrict(&mut bench);
-    assert_eq!(start(&mut bench, "d", inside()), None);
 }
 
 #[test]
@@ -170,7 +162,7 @@ fn a_restricted_pod_bypasses_nothing() {
     assert_eq!(members(&bench), "10.16.0.10 10.16.0.2 10.16.0.9", "only single addresses of its subnet");
     assert!(all_rows(&bench).contains("10.16.7.7"));
 
-    restrict(&mut bench);
+    restrict_in_default_subnet(&mut bench);
     let port = |column| strings(&bench, "Logical_Switch_Port", "a.web", column);
     assert_eq!(
         ["addresses", "port_security"].map(port),
@@ -181,14 +173,6 @@ fn a_restricted_pod_bypasses_nothing() {
     assert!(bench.warned(&pod("a"), &["layer2_forward", "north_gateway", "port_security", "port_vips"]));
     annotate(&mut bench, &group, json!({ "namespaces": "other, web" }));
     assert_eq!(members(&bench), "10.16.0.2 10.16.0.9");
-
-    assert!(bench.warned(&web(), &["pod-security.kubernetes.io/enforce=baseline"]));
-    edit(
-        &mut bench,
-        &web(),
-        json!({ "metadata": { "labels": { "pod-security.kubernetes.io/enforce": "baseline" } } }),
-    );
-    assert!(!warnings(&bench).contains("Namespace web"));
 }
 
 #[test]
@@ -220,7 +204,7 @@ fn a_pod_can_only_lower_its_conntrack_limit() {
 #[case("a/b/c", false)]
 fn another_plugins_network_must_be_in_the_restricted_namespace(#[case] networks: &str, #[case] starts: bool) {
     let mut bench = two_nodes();
-    restrict(&mut bench);
+    restrict_in_default_subnet(&mut bench);
     bench.add_pod_with("a", "n-1", json!({ crds::keys::NETWORKS: networks }));
     bench.settle();
     for namespace in ["web", "kube-system"] {

@@ -127,7 +127,8 @@ fn a_policy_that_kube_ovn_enforces_is_taken_over_whole() {
 
 #[test]
 fn policies_beyond_a_namespaces_budget_add_no_rows_and_affect_no_other() {
-    let mut bench = with_pod(budgets(500, 500));
+    let mut bench = with_pod(budgets(700, 700));
+    restrict_in_default_subnet(&mut bench);
     let before = all_rows(&bench);
     let names = ["p0", "p1", "p2", "p3", "p4"];
     let mut counts = Vec::new();
@@ -139,7 +140,7 @@ fn policies_beyond_a_namespaces_budget_add_no_rows_and_affect_no_other() {
         |bench: &Bench| [80, 81, 82].map(|port| has_acl(bench, "a.web", &format!("tcp.dst == {port}")));
     assert_eq!((open(&bench), counts[4]), ([true, true, false], counts[2]));
     assert!(
-        bench.warned(&policy("p2"), &["--namespace-flow-budget=500"]) && !bench.warned(&policy("p1"), &[])
+        bench.warned(&policy("p2"), &["--namespace-flow-budget=700"]) && !bench.warned(&policy("p1"), &[])
     );
     edit(&mut bench, &policy("p4"), json!({ "spec": { "policyTypes": ["Egress"] } }));
     assert!(has_acl(&bench, "a.web", "2 drop inport && ip"));
@@ -153,6 +154,40 @@ fn policies_beyond_a_namespaces_budget_add_no_rows_and_affect_no_other() {
     ["p1", "p2"].iter().for_each(|name| bench.api.remove(&policy(name)));
     bench.settle();
     assert_eq!(all_rows(&bench), before);
+}
+
+#[test]
+fn a_trusted_namespace_over_its_budget_gets_a_warning_and_all_its_rules() {
+    let mut bench = with_pod(Isolation::default());
+    bench.verify_every = 1000;
+    for port in 1..=70 {
+        let rule = json!({ "from": [{ "namespaceSelector": {} }], "ports": [{ "port": port }] });
+        add(&mut bench, &policy(&format!("p{port}")), ingress(&[rule]));
+    }
+
+    assert!(has_acl(&bench, "a.web", "tcp.dst == 70"));
+    assert!(bench.warned(&web(), &["--namespace-flow-budget=80000", "enforced"]));
+    assert!(!bench.warned(&policy("p70"), &[]));
+}
+
+#[test]
+fn a_tenant_has_a_budget_by_default_and_a_larger_policy_in_force_blocks_nothing_else() {
+    let mut bench = with_pod(Isolation::default());
+    let hosts = |network: u32| {
+        let cidrs = (0..2000).map(|host| format!("{}/32", Ipv4Addr::from((network << 24) + 2 * host)));
+        ingress(&[
+            json!({ "from": cidrs.map(|cidr| json!({ "ipBlock": { "cidr": cidr } })).collect::<Vec<_>>() }),
+        ])
+    };
+    add(&mut bench, &policy("old"), hosts(11));
+    restrict_in_default_subnet(&mut bench);
+
+    add(&mut bench, &policy("large"), hosts(12));
+    add(&mut bench, &policy("small"), ingress(&[from_pods(80)]));
+    let is_in_force =
+        ["11.0.0.2/32", "12.0.0.2/32", "tcp.dst == 80"].map(|words| has_acl(&bench, "a.web", words));
+    assert_eq!(is_in_force, [true, false, true]);
+    assert!(bench.warned(&policy("large"), &["--tenant-flow-budget=8000"]));
 }
 
 #[test]

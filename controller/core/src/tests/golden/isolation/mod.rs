@@ -2,14 +2,16 @@
 
 mod admission;
 mod budget;
+mod conntrack;
+mod labels;
 mod rules;
+mod sources;
 
 use serde_json::{Value, json};
 
 use super::networks::{add, all_rows, subnet, two_nodes, vpc};
-use super::{Families, annotate, cluster, config, edit, keys, pod};
+use super::{Families, annotate, cluster, config, edit, keys, pod, restricted_labels};
 use crate::model::compiled::{Kind, ObjectRef};
-use crate::model::io::Config;
 use crate::model::isolation::Isolation;
 use crate::pipeline::Core;
 use crate::tests::sim::Bench;
@@ -19,7 +21,13 @@ fn web() -> ObjectRef {
 }
 
 fn restrict(bench: &mut Bench) {
-    edit(bench, &web(), json!({ "metadata": { "labels": keys(json!({ "isolation": "restricted" })) } }));
+    edit(bench, &web(), json!({ "metadata": { "labels": restricted_labels() } }));
+}
+
+/// Restricts `web`, and grants it the default subnet.
+fn restrict_in_default_subnet(bench: &mut Bench) {
+    edit(bench, &subnet("ovn-default"), json!({ "spec": { "namespaces": ["web"] } }));
+    restrict(bench);
 }
 
 /// Creates a pod in `web`, and returns its address.
@@ -37,7 +45,7 @@ fn address(bench: &Bench, pod: &str) -> Option<String> {
 /// Restarts the controller with these settings and with cluster-wide policies.
 fn restart(bench: &mut Bench, isolation: Isolation) {
     bench.processes.iter_mut().for_each(|process| process.paused = true);
-    let core = Core::new(Config { enable_anp: true, ..config(Families::V4) }, crate::compile::compile);
+    let core = Core::new(config(Families::V4), crate::compile::compile);
     let process = bench.start_with(core.with_isolation(isolation));
     bench.elect(process);
     bench.settle();

@@ -25,7 +25,7 @@ fn the_own_node_is_exempt_only_on_ports_that_it_does_not_forward() {
 }
 
 #[test]
-fn a_restricted_pod_does_not_stand_for_its_address_in_another_vpc() {
+fn a_pod_does_not_stand_for_its_address_in_another_vpc() {
     let mut bench = two_nodes();
     restart(&mut bench, Isolation::default());
     for name in ["web", "other"] {
@@ -49,7 +49,7 @@ fn a_restricted_pod_does_not_stand_for_its_address_in_another_vpc() {
             .map(|port| acls_of(bench, port).iter().filter(|acl| acl.contains("10.50.0.77")).count())
     };
     let before = all_rows(&bench);
-    assert_eq!(naming(&bench), [2, 2]);
+    assert_eq!(naming(&bench), [2, 0]);
     restrict(&mut bench);
     assert_eq!(naming(&bench), [2, 0]);
     edit(&mut bench, &web(), json!({ "metadata": { "labels": null } }));
@@ -80,7 +80,7 @@ fn a_baseline_policy_does_not_outrank_the_second_tier_of_security_groups() {
 #[test]
 fn a_subnets_rules_come_first_for_restricted_pods() {
     let mut bench = two_nodes();
-    restrict(&mut bench);
+    restrict_in_default_subnet(&mut bench);
     start(&mut bench, "a", json!({}));
     let before = all_rows(&bench);
     edit(&mut bench, &subnet("ovn-default"), json!({ "spec": { "private": true } }));

@@ -138,7 +138,7 @@ fn a_pod_carries_its_vip_again(#[values(false, true)] pod_first: bool) {
 #[test]
 fn a_restricted_pod_on_a_physical_network_keeps_its_address_but_cannot_choose_its_mac() {
     let mut bench = tenant();
-    let labels = keys(json!({ "isolation": "restricted" }));
+    let labels = restricted_labels();
     edit(&mut bench, &cluster(Kind::Namespace, "web"), json!({ "metadata": { "labels": labels } }));
     create(&mut bench, Kind::Vlan, "v-8", json!({ "id": 8, "provider": "net1" }));
     let spec = json!({ "cidrBlock": "172.19.0.0/24", "vlan": "v-8", "namespaces": ["web"] });

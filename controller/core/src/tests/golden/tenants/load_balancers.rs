@@ -162,7 +162,8 @@ fn a_restricted_namespace_needs_a_grant_and_cannot_name_another_vip() {
     let mut bench = with_pool();
     let first = expose(&mut bench, "first", json!({}));
     let vip = bench.api.names(Kind::Vip)[0].name.clone();
-    let labels = keys(json!({ "isolation": "restricted" }));
+    change(&mut bench, &subnet("ovn-default"), json!({ "namespaces": ["web"] }));
+    let labels = restricted_labels();
     edit(&mut bench, &cluster(Kind::Namespace, "web"), json!({ "metadata": { "labels": labels } }));
     let forged = json!({ "metadata": { "annotations": keys(json!({ "load_balancer_vip": vip })) } });
     assert_eq!(expose(&mut bench, "a", forged), None);

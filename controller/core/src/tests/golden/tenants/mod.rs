@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 
 use super::external::label;
 use super::networks::{add, all_rows, status, subnet, two_nodes, vpc};
-use super::{cluster, restart};
+use super::{cluster, restart, restricted_labels};
 use crate::compile::tests::fake::Families;
 use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::io::Input;

@@ -62,19 +62,11 @@ fn nat_gateway(patch: Value) -> String {
 fn security_group(patch: Value) -> String {
     let mut bench = tenant();
     change(&mut bench, &vpc("blue"), json!({ "namespaces": ["web"] }));
-    let labels = keys(json!({ "isolation": "restricted" }));
+    let labels = restricted_labels();
     edit(&mut bench, &cluster(Kind::Namespace, "web"), json!({ "metadata": { "labels": labels } }));
     let group = create(&mut bench, Kind::SecurityGroup, "g", json!({ "allowSameGroupTraffic": true }));
     add_pod(&mut bench, "a", 100, keys(json!({ "security_groups": "g" })));
     edit(&mut bench, &group, patch);
-    all_rows(&bench)
-}
-
-fn default_vpc(patch: Value) -> String {
-    let mut bench = tenant();
-    change(&mut bench, &vpc("blue"), json!({ "namespaces": ["other"] }));
-    edit(&mut bench, &vpc("ovn-cluster"), patch);
-    add_pod(&mut bench, "a", 100, json!({}));
     all_rows(&bench)
 }
 
@@ -98,7 +90,6 @@ fn rack() -> Value {
 #[case(evpn_conf, "vpc", "red", "access.vpcs", json!(["red"]))]
 #[case(nat_gateway, "bgp_import", "10.0.0.0/8", "routeFilters.import", json!(["10.0.0.0/8"]))]
 #[case(security_group, "namespaces", "web", "access.namespaces", json!(["web"]))]
-#[case(default_vpc, "vpc_namespaces", "warn", "access.vpcNamespaces", json!("Warn"))]
 fn both_forms_have_the_same_effect(
     #[case] scenario: Scenario,
     #[case] key: &str,

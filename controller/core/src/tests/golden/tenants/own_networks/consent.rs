@@ -7,7 +7,7 @@ fn recreate(bench: &mut Bench, network: &ObjectRef) {
     let namespace = cluster(Kind::Namespace, &network.namespace);
     delete(bench, network);
     delete(bench, &namespace);
-    let labels = keys(json!({ "isolation": "restricted" }));
+    let labels = restricted_labels();
     bench.api.create(&namespace, json!({ "metadata": { "labels": labels } })).unwrap();
     restart(bench, Families::V4);
 }

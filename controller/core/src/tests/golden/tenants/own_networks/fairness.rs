@@ -16,6 +16,14 @@ fn neighbors() -> Bench {
     bench
 }
 
+/// The same without the tenants' budget, which would refuse the objects that reach the other limits.
+fn large_neighbors() -> Bench {
+    let mut bench = neighbors();
+    restart_with(&mut bench, Isolation { tenant_flow_budget: 0, ..Isolation::default() });
+    bench.pass(60_000);
+    bench
+}
+
 fn restart_with(bench: &mut Bench, isolation: Isolation) {
     bench.processes.iter_mut().for_each(|process| process.paused = true);
     let process =
@@ -53,7 +61,7 @@ fn vips(bench: &Bench) -> Vec<String> {
 
 #[test]
 fn selectors_are_limited_and_never_touch_an_unconnected_pod() {
-    let mut bench = neighbors();
+    let mut bench = large_neighbors();
     start(&mut bench, "web", "outsider");
     let facts = |bench: &Bench| bench.core().explain(&ObjectRef::namespaced(Kind::Pod, "a", "web"));
     let before = facts(&bench);
@@ -66,7 +74,7 @@ fn selectors_are_limited_and_never_touch_an_unconnected_pod() {
 
 #[test]
 fn services_count_alone_and_together() {
-    let mut bench = neighbors();
+    let mut bench = large_neighbors();
     let large = service(&mut bench, 9, 2000);
     assert_warning(&bench, &large, "--flow-budget");
     delete(&mut bench, &large);
@@ -166,7 +174,7 @@ fn allow_ports(ports: impl IntoIterator<Item = u32>) -> Value {
 
 #[test]
 fn endless_edits_are_paced_but_delay_neither_a_restriction_nor_another_tenant() {
-    let mut bench = neighbors();
+    let mut bench = large_neighbors();
     let noisy = policy_in("b", "noisy");
     let door = policy_in("b", "door");
     add(&mut bench, &door, allow_ports([22, 23]));
@@ -221,7 +229,7 @@ fn one_rule(cidr: &str, ports: &Value) -> Value {
 
 #[test]
 fn a_paced_policy_keeps_what_both_versions_allow() {
-    let mut bench = neighbors();
+    let mut bench = large_neighbors();
     let door = policy_in("b", "door");
     add(&mut bench, &door, one_rule("192.0.2.0/24", &json!([{ "port": 80 }, { "port": 443 }])));
     run_into_debt(&mut bench);
@@ -242,7 +250,7 @@ fn a_paced_policy_keeps_what_both_versions_allow() {
 
 #[test]
 fn narrowing_a_policy_again_and_again_does_not_evade_pacing() {
-    let mut bench = neighbors();
+    let mut bench = large_neighbors();
     let door = policy_in("b", "door");
     let up_to = |last: u16| one_rule("192.0.2.0/24", &json!([{ "port": 1, "endPort": last }]));
     add(&mut bench, &door, up_to(200));
@@ -263,7 +271,7 @@ fn narrowing_a_policy_again_and_again_does_not_evade_pacing() {
 
 #[test]
 fn a_paced_service_loses_a_removed_endpoint_at_once() {
-    let mut bench = neighbors();
+    let mut bench = large_neighbors();
     for name in ["second", "third"] {
         start(&mut bench, "b", name);
     }

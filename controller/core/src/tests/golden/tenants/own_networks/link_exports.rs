@@ -97,3 +97,24 @@ fn exclusive_ranges_are_rejected_apart_from_the_clusters_own() {
     delete(&mut bench, &class());
     assert_eq!(all_rows(&bench), rows);
 }
+
+#[test]
+fn the_cidrs_of_networks_are_rejected_while_they_exist() {
+    let mut bench = with_class();
+    let rows = all_rows(&bench);
+    let entries = |bench: &Bench, name: &str| -> Vec<String> {
+        let set = bench.row("Address_Set", name).unwrap();
+        set.get("addresses").unwrap().set_strings().map(String::from).collect()
+    };
+
+    let networks = ["a/main", "b/main"].map(|path| network(&mut bench, path, json!({ "cidr": CIDR })));
+    let acls = columns(&bench, "ACL", &["action", "match"]);
+    assert!(acls.contains(&"reject ip4.dst == {$weir_ranges_tenants.ip4}".to_owned()), "{acls:?}");
+    assert!(entries(&bench, "weir_ranges_exempt.ip4").contains(&"192.0.2.11".to_owned()));
+
+    delete(&mut bench, &networks[0]);
+    assert_eq!(entries(&bench, "weir_ranges_tenants.ip4"), [CIDR]);
+    delete(&mut bench, &networks[1]);
+    bench.pass(60_000);
+    assert_eq!(all_rows(&bench), rows);
+}

@@ -41,6 +41,38 @@ fn the_way_out_excludes_what_the_cluster_has_and_gets() {
 }
 
 #[test]
+fn private_ranges_and_the_nodes_networks_are_closed_unless_they_are_listed() {
+    let (mut bench, main) = linked();
+    let annotations = json!({ "host_networks": "203.0.113.0/25", "protected_ips": "gateway=198.51.100.1,resolver=198.51.100.53" });
+    annotate(&mut bench, &cluster(Kind::Node, "n-1"), annotations);
+    set_link(&mut bench, json!({ "natOutgoing": true, "privateCIDRs": ["192.168.7.0/24"] }));
+
+    let set = bench.row("Address_Set", "weir_link_private.ip4").unwrap();
+    let closed: Vec<_> = set.get("addresses").unwrap().set_strings().collect();
+    for entry in
+        ["10.0.0.0/8", "100.64.0.0/10", "172.16.0.0/12", "192.168.0.0/16", "203.0.113.0/25", "198.51.100.1"]
+    {
+        assert!(closed.contains(&entry), "{entry}");
+    }
+    assert!(!closed.contains(&"198.51.100.53"), "a public resolver is an outside host");
+
+    let mut acls = columns(&bench, "ACL", &["priority", "action", "match"]);
+    acls.retain(|acl| acl.contains("weir_inner"));
+    let rank = |words: [&str; 2]| {
+        let acl = acls.iter().find(|acl| words.iter().all(|word| acl.contains(word))).unwrap();
+        acl.split(' ').next().unwrap().parse::<u16>().unwrap()
+    };
+    let ranks =
+        [["drop", "internal"], ["allow", "192.168.7.0/24"], ["drop", "private"], ["allow", "unicast"]]
+            .map(rank);
+    assert!(ranks.is_sorted_by(|higher, lower| higher > lower), "{ranks:?}");
+
+    set_link(&mut bench, json!({ "privateCIDRs": ["lan"] }));
+    assert_linked(&bench, &main, "is not a CIDR");
+    assert!(!leads_outside(&bench));
+}
+
+#[test]
 fn a_malformed_block_closes_the_way_out_and_turning_it_off_leaves_nothing() {
     let (mut bench, main) = linked();
     let rows = all_rows(&bench);

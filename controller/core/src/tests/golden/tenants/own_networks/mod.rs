@@ -1,8 +1,10 @@
 //! TenantNetworks and their classes.
 
 mod addresses;
+mod aliases;
 mod backups;
 mod consent;
+mod dns_policies;
 mod fairness;
 mod link_dns;
 mod link_exports;
@@ -11,6 +13,7 @@ mod link_policies;
 mod links;
 mod previews;
 mod probes;
+mod restored_addresses;
 mod routed;
 
 use rstest::rstest;
@@ -33,7 +36,7 @@ fn with_class() -> Bench {
     bench.api.log.extend(Kind::EXTENSIONS.iter().map(|kind| (*kind, Vec::new())));
     restart(&mut bench, Families::V4);
     for name in ["a", "b", "c"] {
-        let labels = keys(json!({ "isolation": "restricted" }));
+        let labels = restricted_labels();
         bench
             .api
             .create(&cluster(Kind::Namespace, name), json!({ "metadata": { "labels": labels } }))
@@ -129,6 +132,17 @@ fn a_refused_network_generates_nothing(
     let object = network(&mut bench, path, spec);
     assert_problem(&bench, &object, reason, words);
     assert_eq!(all_rows(&bench), rows);
+}
+
+#[test]
+fn no_network_overlaps_that_of_a_node() {
+    let mut bench = with_class();
+    annotate(&mut bench, &cluster(Kind::Node, "n-1"), json!({ "host_networks": "10.200.0.0/22" }));
+
+    let refused = network(&mut bench, "a/main", json!({ "cidr": "10.200.3.0/24" }));
+    assert_problem(&bench, &refused, "InvalidSpec", "overlaps a network of a node");
+    let accepted = network(&mut bench, "b/main", json!({ "cidr": "10.200.4.0/24" }));
+    assert_ready(&bench, &accepted);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use super::*;
 /// It has three blocks of eight addresses.
 const RANGE: &str = "10.176.0.0/27";
 
-fn make_routed(bench: &mut Bench, range: &str) {
+pub(super) fn make_routed(bench: &mut Bench, range: &str) {
     service(bench, "kube-system", "kube-dns", "10.96.0.10", 1);
     change(
         bench,
@@ -21,26 +21,26 @@ fn make_routed(bench: &mut Bench, range: &str) {
     );
 }
 
-fn start_dns(bench: &mut Bench) {
+pub(super) fn start_dns(bench: &mut Bench) {
     let labels = json!({ "kubernetes.io/service-name": DNS });
     let body = json!({ "metadata": { "labels": labels }, "endpoints": [{ "addresses": ["10.16.9.9"] }] });
     bench.api.create(&system(Kind::EndpointSlice, DNS), body).unwrap();
     bench.pass(10_000);
 }
 
-fn routed(range: &str) -> Bench {
+pub(super) fn routed(range: &str) -> Bench {
     let mut bench = with_class();
     make_routed(&mut bench, range);
     start_dns(&mut bench);
     bench
 }
 
-fn add_tenant(bench: &mut Bench, name: &str) {
-    let body = json!({ "metadata": { "labels": keys(json!({ "isolation": "restricted" })) } });
+pub(super) fn add_tenant(bench: &mut Bench, name: &str) {
+    let body = json!({ "metadata": { "labels": restricted_labels() } });
     bench.api.create(&cluster(Kind::Namespace, name), body).unwrap();
 }
 
-fn blocks(bench: &Bench, namespace: &str) -> Vec<ObjectRef> {
+pub(super) fn blocks(bench: &Bench, namespace: &str) -> Vec<ObjectRef> {
     let pools = bench.api.names(Kind::IpPool).into_iter();
     pools.filter(|pool| bench.api.get(pool).unwrap()["spec"]["namespaces"][0] == namespace).collect()
 }
@@ -171,6 +171,7 @@ fn no_annotation_leads_into_a_block_of_another(#[values("b", "web")] namespace: 
 #[case(json!({ "routed": { "cidrs": ["fd00::/64"] } }), "address family")]
 #[case(json!({ "routed": { "blockSize": 24 } }), "power of two")]
 #[case(json!({ "routed": { "natOutgoing": true, "blockedCIDRs": ["lan"] } }), "is not a CIDR")]
+#[case(json!({ "routed": { "natOutgoing": true, "privateCIDRs": ["lan"] } }), "is not a CIDR")]
 #[case(json!({ "routed": { "externalClients": ["0.0.0.0/0"] } }), "needs clients.hostNetwork")]
 #[case(json!({ "routed": { "sharedServices": ["kubernetes"] } }), "NAMESPACE/NAME")]
 #[case(json!({ "routed": { "sharedServices": ["kube-system/kube-dns"] } }), "own DNS server")]
@@ -250,4 +251,85 @@ fn a_restored_pod_follows_its_namespace_to_another_block(#[values(false, true)] 
     bench.pass(60_000);
     assert_in_own_block(&bench, &pod);
     assert_quiet(&mut bench);
+}
+
+#[test]
+fn a_class_label_without_the_restriction_keeps_pods_waiting() {
+    let mut bench = routed("10.176.0.0/24");
+    let web = cluster(Kind::Namespace, "web");
+    let label =
+        |bench: &mut Bench, labels: Value| edit(bench, &web, json!({ "metadata": { "labels": labels } }));
+    label(&mut bench, json!({ "tenant-class": "teams" }));
+    let old = start(&mut bench, "web", "old");
+    assert_eq!(subnet_of(&bench, &old).unwrap(), "ovn-default", "an empty selector claims no namespace");
+
+    change(
+        &mut bench,
+        &class(),
+        json!({ "namespaceSelector": { "matchLabels": { "tenant-class": "teams" } } }),
+    );
+    let new = start(&mut bench, "web", "new");
+    assert_eq!(subnet_of(&bench, &new), None);
+    for object in [&web, &new] {
+        assert_warning(&bench, object, "add the label ovn.kubernetes.io/isolation=restricted");
+    }
+
+    label(&mut bench, restricted_labels());
+    bench.pass(10_000);
+    assert_in_own_block(&bench, &new);
+    assert_warning(&bench, &old, "not isolated");
+
+    label(&mut bench, keys(json!({ "isolation": "privileged" })));
+    let trusted = start(&mut bench, "web", "trusted");
+    assert_eq!(subnet_of(&bench, &trusted).unwrap(), "ovn-default");
+}
+
+/// Release 0.3.0 deletes the ACLs of a switch that have no other `external_ids` than these.
+#[test]
+fn a_release_without_routed_classes_keeps_the_acls_that_isolate_tenants() {
+    let bench = routed(RANGE);
+    let acls = bench.rows("ACL");
+    let denials: Vec<_> = acls.iter().filter(|acl| acl.str("name") == Some("routed/standard")).collect();
+
+    assert!(denials.len() > 4);
+    assert!(denials.iter().all(|acl| acl.map_get("external_ids", "weir-owner").is_some()));
+}
+
+#[test]
+fn open_connections_pass_only_to_the_present_and_former_pods_of_shared_services() {
+    let mut bench = routed("10.176.0.0/24");
+    let pods = ["blue", "green", "other"].map(|name| start(&mut bench, "web", name));
+    let [blue, green, other] = pods.each_ref().map(|pod| ip_of(&bench, pod).unwrap());
+    let slice = |name: &str| ObjectRef::namespaced(Kind::EndpointSlice, "web", name);
+    let endpoints = |pod: &str, ip: &str| json!([{ "addresses": [ip], "targetRef": { "kind": "Pod", "name": pod, "namespace": "web" } }]);
+    for (name, vip, endpoints) in [
+        ("kept", "10.96.0.2", endpoints("blue", &blue)),
+        ("removed", "10.96.0.3", endpoints("other", &other)),
+    ] {
+        service(&mut bench, "web", name, vip, 1);
+        let body = json!({
+            "metadata": { "labels": { "kubernetes.io/service-name": name } },
+            "ports": [{ "name": "p1", "port": 8080 }], "endpoints": endpoints,
+        });
+        bench.api.create(&slice(name), body).unwrap();
+    }
+    let open = |bench: &Bench| -> BTreeSet<String> {
+        let matches = columns(bench, "ACL", &["match"]);
+        let is_open = |name: &str| matches.iter().any(|it| it.contains("ct.est") && it.contains(name));
+        let sets = bench.rows("Address_Set").into_iter().filter(|set| is_open(set.str("name").unwrap()));
+        sets.flat_map(|set| set.get("addresses").unwrap().set_strings().map(String::from).collect::<Vec<_>>())
+            .collect()
+    };
+
+    change(&mut bench, &class(), json!({ "routed": { "sharedServices": ["web/kept", "web/removed"] } }));
+    change(&mut bench, &class(), json!({ "routed": { "sharedServices": ["web/kept"] } }));
+    assert_eq!(open(&bench), [blue.clone()].into());
+
+    edit(&mut bench, &slice("kept"), json!({ "endpoints": endpoints("green", &green) }));
+    assert_quiet(&mut bench);
+    assert_eq!(open(&bench), [blue, green.clone()].into());
+
+    delete(&mut bench, &pods[0]);
+    bench.pass(60_000);
+    assert_eq!(open(&bench), [green].into());
 }

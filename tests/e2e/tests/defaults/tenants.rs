@@ -1,0 +1,220 @@
+//! A tenant fails closed, reaches only what it is given, and cannot use up its node.
+
+use std::io::{Read, Write};
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use e2e::cluster::Cluster;
+use e2e::load_balancer::expect_warning;
+use e2e::network::Made;
+use e2e::routed::{create, edit, pod_spec, service_spec, start, with_class};
+use e2e::servers::{self, eventually};
+use e2e::sockets::{Conversation, Host};
+use e2e::workload::Namespace;
+use e2e::{apply, cluster_test};
+use lab::checks::example::ready_pod;
+use lab::checks::probe;
+use lab::checks::routed::CLIENTS;
+use lab::vlan::Vlan;
+use serde_json::json;
+
+use crate::service_links::{closed, host, says};
+
+const PORT: u16 = 7007;
+
+fn at_port(addresses: &[IpAddr]) -> Vec<SocketAddr> {
+    addresses.iter().map(|ip| SocketAddr::new(*ip, PORT)).collect()
+}
+
+#[apply(cluster_test)]
+fn pods_wait_until_the_labels_are_right(cluster: &Cluster) -> Result<()> {
+    with_class(cluster, || {
+        let _namespace = Namespace::create(cluster, "mislabelled")?;
+        let label = |labels: &str| {
+            let line = format!("label --overwrite namespace mislabelled {labels}");
+            cluster.kubectl(&line.split(' ').collect::<Vec<_>>())
+        };
+        let [old, platform] = start(cluster, [["mislabelled", "old", "n1"], [CLIENTS, "platform", "n1"]])?;
+
+        label("tenant-class=teams pod-security.kubernetes.io/enforce=baseline")?;
+        says(cluster, "status", &["Namespace mislabelled", "is not restricted"])?;
+        create(cluster, "Pod", "mislabelled", "new", pod_spec("n1", "exec sleep 3600"))?;
+        expect_warning(cluster, "mislabelled", "new", "ovn.kubernetes.io/isolation=restricted")?;
+
+        label("tenant-class=team ovn.kubernetes.io/isolation=restricted")?;
+        expect_warning(cluster, "mislabelled", "new", "no TenantNetworkClass selects")?;
+
+        label("tenant-class=teams")?;
+        let new = ready_pod(&cluster.lab, "mislabelled", "new")?;
+        says(cluster, "status", &["Pod mislabelled/old", "not isolated"])?;
+        host(cluster, CLIENTS, "platform")?.serving(&[PORT])?;
+        Host::pod(cluster, &old)?.expect((platform.addresses[0], PORT), Some("infra/platform"))?;
+        closed(&Host::pod(cluster, &new)?, &at_port(&platform.addresses))
+    })
+}
+
+#[apply(cluster_test)]
+fn the_nodes_network_is_closed_until_the_class_lists_it(cluster: &Cluster) -> Result<()> {
+    with_class(cluster, || {
+        start(cluster, [["team-a", "a", "n1"]])?;
+        let client = host(cluster, "team-a", "a")?;
+        let on_lan = lab::outside::addresses(&cluster.lab);
+        let server = Host::lab(cluster, "out")?.serving(&[PORT])?;
+        Host::lab(cluster, "vlan100")?.serving(&[PORT])?;
+
+        for ip in &on_lan {
+            client.expect((Vlan::V100.host(ip.is_ipv4()), PORT), Some("vlan100"))?;
+        }
+        closed(&client, &at_port(&on_lan))?;
+
+        edit(cluster, json!({ "privateCIDRs": on_lan }))?;
+        on_lan.iter().try_for_each(|ip| client.expect((*ip, PORT), Some("out")))?;
+        let mut open = Conversation::open(&client, &server, (on_lan[0], PORT + 1))?;
+
+        edit(cluster, json!({ "privateCIDRs": [] }))?;
+        cluster.settle_flows()?;
+        ensure!(open.say().is_err(), "a connection outlasts its entry");
+        Ok(())
+    })
+}
+
+#[apply(cluster_test)]
+fn a_connection_ends_when_its_service_is_no_longer_shared(cluster: &Cluster) -> Result<()> {
+    with_class(cluster, || {
+        start(cluster, [["team-a", "a", "n1"], [CLIENTS, "kept", "n2"], [CLIENTS, "removed", "n2"]])?;
+        let client = host(cluster, "team-a", "a")?;
+        edit(cluster, json!({ "sharedServices": ["infra/kept", "infra/removed"] }))?;
+
+        let connect = |name: &str| {
+            let listener = host(cluster, CLIENTS, name)?.run(|| Ok(TcpListener::bind(("::", PORT))?))?;
+            create(cluster, "Service", CLIENTS, name, service_spec(name, PORT))?;
+            let vip = at_port(&probe::cluster_ips(&cluster.lab, CLIENTS, name)?)[0];
+            let near = eventually(name, || {
+                client.run(|| Ok(TcpStream::connect_timeout(&vip, Duration::from_secs(2))?))
+            })?;
+
+            let far = listener.accept()?.0;
+            far.set_read_timeout(Some(Duration::from_secs(2)))?;
+            anyhow::Ok(move || (&near).write_all(b"!").and_then(|()| (&far).read_exact(&mut [0])).is_ok())
+        };
+        let (kept, removed) = (connect("kept")?, connect("removed")?);
+        ensure!(kept() && removed(), "a shared Service does not answer");
+
+        edit(cluster, json!({ "sharedServices": ["infra/kept"] }))?;
+        cluster.settle_flows()?;
+        ensure!(kept(), "the connection to the remaining Service was cut");
+        ensure!(!removed(), "the connection to the removed Service goes on");
+        Ok(())
+    })
+}
+
+/// A smaller conntrack table of the userspace datapath on `n1`, until it is dropped.
+struct SmallTable<'a> {
+    cluster: &'a Cluster,
+    former: String,
+}
+
+impl<'a> SmallTable<'a> {
+    const SIZE: u16 = 4000;
+
+    fn appctl(cluster: &Cluster, arguments: &[&str]) -> Result<String> {
+        cluster.in_switch(&cluster.lab.node("n1")?, &[&["ovs-appctl"], arguments].concat())
+    }
+
+    fn set(cluster: &'a Cluster) -> Result<Self> {
+        let former = Self::appctl(cluster, &["dpctl/ct-get-maxconns"])?.trim().to_owned();
+        Self::appctl(cluster, &["dpctl/ct-set-maxconns", &Self::SIZE.to_string()])?;
+        Ok(Self { cluster, former })
+    }
+}
+
+impl Drop for SmallTable<'_> {
+    fn drop(&mut self) {
+        if let Err(error) = Self::appctl(self.cluster, &["dpctl/ct-set-maxconns", &self.former]) {
+            eprintln!("failed to restore the size of the conntrack table: {error:#}");
+        }
+    }
+}
+
+#[apply(cluster_test)]
+fn a_flood_of_connections_leaves_room_for_other_tenants(cluster: &Cluster) -> Result<()> {
+    with_class(cluster, || {
+        let pods = [
+            ["team-a", "noisy", "n1"],
+            ["team-a", "sink", "n2"],
+            ["team-b", "client", "n1"],
+            ["team-b", "server", "n1"],
+        ];
+        let [noisy, sink, client, server] = start(cluster, pods)?;
+        Host::pod(cluster, &server)?.serving(&[PORT])?;
+        let _table = SmallTable::set(cluster)?;
+
+        let any = if sink.addresses[0].is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
+        let socket = servers::inside(cluster, &noisy, || Ok(UdpSocket::bind(any)?))?;
+        let share = SmallTable::SIZE / 4;
+        let limits = || SmallTable::appctl(cluster, &["dpctl/ct-get-limits"]);
+        eventually("the share to follow the table", || {
+            ensure!(limits()?.contains(&format!("limit={share},")), "{}", limits()?);
+            Ok(())
+        })?;
+
+        eventually("the flood to use up its share", || {
+            (1..=2 * SmallTable::SIZE)
+                .try_for_each(|port| socket.send_to(b"x", (sink.addresses[0], port)).map(drop))?;
+            ensure!(limits()?.contains(&format!("limit={share},count={share}")), "{}", limits()?);
+            Ok(())
+        })?;
+        Host::pod(cluster, &client)?.ask((server.addresses[0], PORT)).map(drop)
+    })
+}
+
+#[apply(cluster_test)]
+fn packets_for_a_tenants_network_stay_off_the_physical_one(cluster: &Cluster) -> Result<()> {
+    // A host behind the nodes' router has an address of the class's range.
+    let family = cluster.lab.plan.family;
+    let twin = Vlan::V100.host(family.v4());
+    let cidr = Vlan::V100.cidr(family.v4());
+    Host::lab(cluster, "vlan100")?.serving(&[PORT])?;
+
+    let mut made = Made::new(cluster);
+    let spec =
+        json!({ "namespaceSelector": { "matchLabels": { "class": "twins" } }, "allowedCIDRs": [cidr] });
+    made.object("TenantNetworkClass", "tenant-network-classes", "twins", spec)?;
+    let (tenant, platform) = (Namespace::create(cluster, "twin")?, Namespace::create(cluster, "dialling")?);
+    let [client] = servers::start(&platform, [("client", "n1", json!({}))])?;
+    let client = Host::pod(cluster, &client)?;
+    client.expect((twin, PORT), Some("vlan100"))?;
+
+    let labels = [
+        "class=twins",
+        "ovn.kubernetes.io/isolation=restricted",
+        "pod-security.kubernetes.io/enforce=baseline",
+    ];
+    cluster.kubectl(&[&["label", "namespace", "twin"], &labels[..]].concat())?;
+    let network = json!({
+        "apiVersion": crds::API_VERSION, "kind": "TenantNetwork", "metadata": { "name": "main", "namespace": "twin" },
+        "spec": { "cidr": cidr, "dns": false },
+    });
+    eventually("the network", || tenant.apply(std::slice::from_ref(&network)))?;
+    client.expect((twin, PORT), None)?;
+
+    cluster.kubectl(&["-n", "twin", "delete", "tenant-network", "main"])?;
+    client.expect((twin, PORT), Some("vlan100"))
+}
+
+#[apply(cluster_test)]
+fn seventy_policies_of_a_trusted_namespace_are_enforced(cluster: &Cluster) -> Result<()> {
+    let namespace = Namespace::create(cluster, "many-policies")?;
+    let [last, client] = servers::start(&namespace, [("p70", "n1", json!({})), ("client", "n2", json!({}))])?;
+    let rule = json!({ "from": [{ "namespaceSelector": {} }], "ports": [{ "port": servers::PORT }] });
+    for number in 1..=70 {
+        servers::policy(&namespace, &format!("p{number}"), json!({ "ingress": [rule] }))?;
+    }
+    cluster.settle_flows()?;
+
+    Host::pod(cluster, &last)?.serving(&[PORT])?;
+    closed(&Host::pod(cluster, &client)?, &at_port(&last.addresses))?;
+    servers::reachable(cluster, &client.source(), &last.addresses, servers::PORT)?;
+    says(cluster, "status", &["Namespace many-policies", "they are enforced"])
+}
