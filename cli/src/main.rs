@@ -18,6 +18,9 @@ mod cluster;
 // What the cluster's objects say about its health.
 mod health;
 
+// The changes of traffic that an upgrade or a migration must have accepted.
+mod changes;
+
 // One module per command.
 mod commands;
 

@@ -80,6 +80,10 @@ fn by_name(objects: Vec<Value>) -> BTreeMap<String, Value> {
     },
     "agent": {"clusterDNS": ["10.96.0.10, fd00::a"]},
 }))]
+#[case::stored_by_an_earlier_release(json!({"controller": {
+    "adminPolicies": false,
+    "extraArgs": ["--enable-anp=false", "--cert-manager-ipsec-cert=false", "--skip-conntrack-dst-cidrs=", "--v=1"],
+}}))]
 #[case::ipsec(json!({"ipsec": {"enabled": true, "forceUDP": true}}))]
 #[case::node_certificates(json!({"tls": {"nodeCertificates": true}}))]
 #[case::volume(json!({"ovn": {"members": ["192.0.2.1", "192.0.2.2"], "volume": {"claimName": "a"}}, "monitoring": {"enabled": true}}))]
@@ -174,6 +178,10 @@ fn both_render_the_same_objects(#[case] overrides: Value) {
 #[case(json!({"image": {"tag": "v1@sha256:00"}, "dpdk": {"enabled": true}}), "set dpdk.image")]
 #[case(json!({"agent": {"clusterDNS": ["10.96.0.10:53"]}}), "agent.clusterDNS: ")]
 #[case(json!({"tls": {"secretName": "net/tls"}}), "tls.secretName: ")]
+#[case(json!({"agent": {"extraArgs": ["--cert-manager-ipsec-cert"]}}), "--cert-manager-ipsec-cert, which has no effect")]
+#[case(json!({"controller": {"extraArgs": ["--skip-conntrack-dst-cidrs", "10.0.0.0/8"]}}), "which OVN ignores")]
+#[case(json!({"controller": {"extraArgs": ["--enable-port-security=False"]}}), "has --enable-port-security=false")]
+#[case(json!({"controller": {"extraArgs": ["--vpc-namespaces=warn"]}}), "has --vpc-namespaces=warn")]
 #[case(json!({"webhook": {"enabled": true, "port": 10660}}), "webhook.port is 10660")]
 #[ignore = "needs Helm"]
 fn both_reject_mistakes(#[case] overrides: Value, #[case] message: &str) {
@@ -247,11 +255,11 @@ fn assert_same_objects(spelled: &Value, plain: &Value) {
 
 #[rstest]
 #[case("1.29.9", json!({}), 0)]
-#[case("1.30.0-eks-1", json!({}), 4)]
+#[case("1.30.0-eks-1", json!({}), 6)]
 #[case("1.34.4", json!({"admissionPolicy": {"enabled": false}}), 0)]
-#[case("1.29.9", json!({"admissionPolicy": {"enabled": true}}), 4)]
+#[case("1.29.9", json!({"admissionPolicy": {"enabled": true}}), 6)]
 // What --reuse-values keeps of a release without the policy.
-#[case("1.34.4", json!({"admissionPolicy": null}), 4)]
+#[case("1.34.4", json!({"admissionPolicy": null}), 6)]
 #[ignore = "needs Helm"]
 fn the_admission_policy_follows_the_cluster(
     #[case] version: &str,

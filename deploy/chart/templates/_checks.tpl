@@ -218,3 +218,17 @@
   {{- end }}
 {{- end }}
 {{- end }}
+
+{{/* Flags with which a program would not start, after the upgrade has stopped the old one. */}}
+{{- define "weir.checkRefusedFlags" -}}
+{{- $arguments := print " " (join " " (or .Values.controller.extraArgs list)) " " (join " " (or .Values.agent.extraArgs list)) " " | lower }}
+{{- if regexMatch ` --cert-manager-ipsec-cert(=(true|t|1))? ` $arguments }}
+  {{- fail "extraArgs has --cert-manager-ipsec-cert, which has no effect: remove it, and put your CA into the Secret ovn-ipsec-ca" }}
+{{- else if regexMatch ` --skip-conntrack-dst-cidrs[= ][0-9a-f:]` $arguments }}
+  {{- fail "extraArgs has --skip-conntrack-dst-cidrs, which OVN ignores: remove it" }}
+{{- else if regexMatch ` --enable-port-security=(false|f|0) ` $arguments }}
+  {{- fail "extraArgs has --enable-port-security=false: remove it, and set ovn.kubernetes.io/port_security=false on the pods that need it" }}
+{{- else if regexMatch ` --vpc-namespaces[= ]warn ` $arguments }}
+  {{- fail "extraArgs has --vpc-namespaces=warn: remove it, and list the namespaces in their Vpcs" }}
+{{- end }}
+{{- end }}

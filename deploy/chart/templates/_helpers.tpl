@@ -171,3 +171,8 @@ imagePullSecrets:
 {{- define "weir.dpdk" -}}
 {{- with .Values.dpdk }}{{ if .enabled }}true{{ end }}{{ end -}}
 {{- end }}
+
+{{/* Tells `weir upgrade --check` that a cluster has the present defaults. cli/src/changes/gate.rs has the same number. */}}
+{{- define "weir.defaultsAnnotation" -}}
+weir.kubeovn.io/defaults: "1"
+{{- end }}

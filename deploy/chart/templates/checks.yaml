@@ -115,3 +115,4 @@
 {{- include "weir.checkImages" . }}
 {{- include "weir.checkNames" . }}
 {{- include "weir.checkWebhookPort" . }}
+{{- include "weir.checkRefusedFlags" . }}

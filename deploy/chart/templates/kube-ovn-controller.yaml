@@ -246,6 +246,9 @@ spec:
             {{- with .Values.networking.previousPodCIDRs }}
             - {name: WEIR_PREVIOUS_POD_CIDRS, value: {{ include "weir.commaList" . | quote }}}
             {{- end }}
+            {{- with .Values.agent.clusterDNS }}
+            - {name: WEIR_CLUSTER_DNS, value: {{ include "weir.commaList" . | quote }}}
+            {{- end }}
             {{- with .Values.networking.mtu }}
             - {name: OVERLAY_MTU, value: "{{ . }}"}
             {{- end }}

@@ -25,6 +25,8 @@ spec:
     type: OnDelete
   template:
     metadata:
+      annotations:
+        {{ include "weir.defaultsAnnotation" $ }}
       labels:
         app: ovs{{ $suffix }}
         component: network

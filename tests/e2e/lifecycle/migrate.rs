@@ -26,7 +26,7 @@ use serde_json::{Value, json};
 
 use self::stand_in::{Installer, RELEASE, Shape};
 
-const APPLY: [&str; 3] = ["--apply", "--allow=bfdPort", "--values=lab.yaml"];
+const APPLY: [&str; 3] = ["--apply", "--allow=bfdPort,underlay-policies", "--values=lab.yaml"];
 const CNI_CONFIGURATION: &str = "/etc/cni/net.d/05-kube-ovn.conflist";
 
 #[test]
@@ -268,7 +268,7 @@ impl Test<'_> {
         let before = self.snapshot()?;
         let output = self.command(&["--apply", "--json", "--values=lab.yaml"]).output()?;
         let error = String::from_utf8(output.stderr)?;
-        assert!(!output.status.success() && error.contains("--allow bfdPort"), "{error}");
+        assert!(!output.status.success() && error.contains("--allow bfdPort,underlay-policies"), "{error}");
         let report: Value = serde_json::from_slice(&output.stdout)?;
         assert_eq!(report["installation"]["method"], method);
         let unsupported = report["unsupported"].as_array().unwrap().iter().map(|found| &found["objects"]);

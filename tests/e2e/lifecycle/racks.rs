@@ -19,7 +19,6 @@ use lab::{capture, demo};
 use serde_json::json;
 
 const VALUES: [&str; 6] = [
-    "webhook.enabled=true",
     "networking.mode=underlay",
     "networking.underlay.interface=eth2",
     "networking.underlay.vlanID=100",

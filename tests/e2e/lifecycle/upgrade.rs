@@ -1,5 +1,6 @@
 //! Upgrades, rollbacks and uninstalls of a three-node cluster.
 
+mod former_defaults;
 mod last_release;
 mod snapshot;
 
@@ -34,7 +35,7 @@ use self::snapshot::{assert_kept, assert_restored, ovs_pods};
 /// The first release.
 const FIRST: &str = "381d3c4";
 /// The last release.
-pub(crate) const LAST: &str = "ea14a21f";
+pub(crate) const LAST: &str = "438b8984";
 pub(crate) const EXTERNAL_GATEWAY: &str = "ovn.kubernetes.io/external-gw=true";
 
 pub(crate) fn bare_lab(name: &str) -> Result<Lab> {
@@ -72,6 +73,22 @@ pub(crate) fn helm(cluster: &Cluster, verb: &str, options: &str) -> Result<Strin
 fn apply(cluster: &Cluster, manifests: &str) -> Result<()> {
     let mut kubectl = api::kubectl_command(&cluster.lab);
     capture_with_input(kubectl.args(["apply", "--server-side", "-f", "-"]), manifests.as_bytes()).map(drop)
+}
+
+/// Applies the present CRDs to a Helm release as the manual says, so that their new fields can be set before the upgrade.
+pub(crate) fn apply_new_crds(cluster: &Cluster) -> Result<()> {
+    let definitions = cluster.kubectl(&["ko", "manifests", "--part", "crds"])?;
+    let mut kubectl = api::kubectl_command(&cluster.lab);
+    kubectl.args(["apply", "--server-side", "--force-conflicts", "--field-manager=helm", "-f", "-"]);
+    capture_with_input(&mut kubectl, definitions.as_bytes()).map(drop)
+}
+
+/// The names of the changes of traffic that an upgrade would have to accept, separated by commas.
+pub(crate) fn changes_to_accept(cluster: &Cluster) -> Result<String> {
+    let Err(error) = weir(cluster, "upgrade --check") else { return Ok(String::new()) };
+    let message = format!("{error:#}");
+    let names = message.split_once("accept that with --allow ").and_then(|(_, rest)| rest.split(' ').next());
+    names.map(str::to_owned).ok_or(error)
 }
 
 fn apply_current(cluster: &Cluster, flags: &[&str]) -> Result<()> {

@@ -105,11 +105,7 @@ impl Buildah {
         check(copy.arg(context.path()).current_dir(workspace_folder()))?;
 
         let mut build = self.command(["bud", "--build-arg=PROGRAMS=prebuilt"]);
-        build.args(BUILD_FLAGS).args(options);
-        match ovn {
-            Some(folder) => build.arg(format!("--build-context=ovn-files={}", folder.display())),
-            None => build.arg("--build-arg=OVN=stable"),
-        };
+        build.args(BUILD_FLAGS).args(options).arg(ovn_argument(ovn));
         check(build.arg("--file").arg(workspace_folder().join("deploy/Dockerfile")).arg(context.path()))
     }
 
@@ -130,5 +126,13 @@ impl Buildah {
     /// Writes an image to an archive, uncompressed since it never leaves the disk.
     pub(crate) fn save(&self, name: &str, archive: &Path) -> Result<()> {
         check(&mut self.command(["push", name, &format!("docker-archive:{}:{name}", archive.display())]))
+    }
+}
+
+/// The argument that gives `deploy/Dockerfile` the OVN in a folder, or else the stable suite's.
+pub(crate) fn ovn_argument(folder: Option<&Path>) -> String {
+    match folder {
+        Some(folder) => format!("--build-context=ovn-files={}", folder.display()),
+        None => "--build-arg=OVN=stable".to_owned(),
     }
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::buildah::{BUILD_FLAGS, Buildah};
+use crate::buildah::{BUILD_FLAGS, Buildah, ovn_argument};
 use crate::cache::{Cache, remove};
 use crate::images::{self, Binaries};
 use crate::install::{self, Options, RELEASE};
@@ -20,6 +20,8 @@ use crate::{demo, programs, workspace_folder};
 /// The crates with the image's programs. Earlier commits lack some of them.
 const CRATES: [&str; 9] =
     ["controller", "daemon", "cli", "cni", "central", "monitor", "gateway", "speaker", "dns"];
+
+const OVN_SCRIPT: &str = "scripts/ovn.sh";
 
 /// A debug build of a commit whose image is made from a folder of prebuilt programs.
 #[derive(Debug)]
@@ -83,6 +85,12 @@ fn build(cache: &Cache, commit: &str, ovn: Option<&Ovn>) -> Result<Release> {
         let work = tempfile::tempdir()?;
         check(command("cp", ["-r"]).arg(&deploy).arg(work.path()))?;
 
+        // Since release 0.4, the Dockerfile itself chooses the OVN, with this script.
+        let chooses_ovn = compiled.join(OVN_SCRIPT).exists();
+        if chooses_ovn {
+            check(command("cp", ["--parents", OVN_SCRIPT]).arg(work.path()).current_dir(&compiled))?;
+        }
+
         // The first release has no chart, and deploy/ as its build context.
         let chart = deploy.join("chart");
         let context = if chart.exists() { work.path().to_owned() } else { work.path().join("deploy") };
@@ -105,9 +113,12 @@ fn build(cache: &Cache, commit: &str, ovn: Option<&Ovn>) -> Result<Release> {
             let buildah = Buildah::with_debian(cache)?;
             let mut bud =
                 buildah.command(["bud", "--layers", "--build-arg=PROGRAMS=prebuilt", "--tag", &image]);
+            if chooses_ovn {
+                bud.arg(ovn_argument(ovn.map(|ovn| ovn.packages(cache)).transpose()?.as_deref()));
+            }
             check(bud.args(BUILD_FLAGS).arg("--file").arg(deploy.join("Dockerfile")).arg(&context))?;
 
-            if let Some(ovn) = ovn {
+            if let Some(ovn) = ovn.filter(|_| !chooses_ovn) {
                 replace_ovn(&buildah, &image, &deploy, ovn)?;
             }
             buildah.save(&image, &draft.join("image.tar"))
@@ -124,7 +135,7 @@ fn replace_ovn(buildah: &Buildah, image: &str, deploy: &Path, ovn: &Ovn) -> Resu
     check(bud.arg("--file").arg(deploy.join("ovn.Dockerfile")).arg(ovn.folder()))
 }
 
-/// A cached folder with the commit's `deploy`, and its programs in `bin`.
+/// A cached folder with the commit's `deploy` and `scripts`, and its programs in `bin`.
 fn compiled(cache: &Cache, commit: &str) -> Result<PathBuf> {
     cache.get("release-programs", commit, |draft| {
         // Kept after a failure, so that the next attempt reuses what was compiled.
@@ -133,6 +144,9 @@ fn compiled(cache: &Cache, commit: &str) -> Result<PathBuf> {
 
         fs::create_dir_all(draft.join("bin"))?;
         check(command("cp", ["-rL"]).arg(work.join("src/deploy")).arg(draft))?;
+        if work.join("src/deploy/ovn").exists() {
+            check(command("cp", ["-r"]).arg(work.join("src/scripts")).arg(draft))?;
+        }
         for name in images::BINARIES {
             let program = work.join("target/debug").join(name);
             if program.exists() {

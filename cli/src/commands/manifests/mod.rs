@@ -1,6 +1,7 @@
 //! `weir manifests`: prints the objects that install Weir.
 
 mod options;
+mod running;
 #[cfg(test)]
 mod tests;
 
@@ -15,7 +16,13 @@ use crate::util::output::print;
 pub(crate) use options::Options;
 
 pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
-    print(&render(options, cluster.namespace())?)?;
+    let manifests = render(options, cluster.namespace())?;
+    // The CRDs change no traffic, and some remedies need their new fields.
+    if options.wants(Part::Ovn) || options.wants(Part::KubeOvn) {
+        running::check(cluster, &options.allow)?;
+    }
+
+    print(&manifests)?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -9,6 +9,7 @@ use crds::net::parse_dual_cidrs;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::changes::Allow;
 use crate::manifests::{self, Part};
 
 /// The OVS datapath type.
@@ -118,6 +119,8 @@ pub(crate) struct Options {
     /// Print only these documents, may be repeated
     #[arg(long, value_enum)]
     part: Vec<Part>,
+    #[command(flatten)]
+    pub(super) allow: Allow,
 }
 
 impl Options {

@@ -9,11 +9,12 @@ use super::flags::Flags;
 use super::installation::Installation;
 use super::object::{
     abridged, app, container, describe, env, find, host_path, id, is_ready, is_workload, items, kind, name,
-    node_of, qualified, text,
+    namespace, node_of, qualified, text,
 };
 use super::values::MEMBER_LABEL;
+use crate::changes::{self, Change, Snapshot};
 
-/// Something in use that Weir does not serve. `--allow NAME` accepts it.
+/// Something in use that Weir does not serve, or serves differently. `--allow NAME` accepts it.
 #[derive(Debug, Serialize)]
 pub(super) struct Unsupported {
     pub(super) name: String,
@@ -180,6 +181,19 @@ pub(super) fn unsupported(found: &Installation) -> Vec<Unsupported> {
         objects,
     };
     all.into_iter().map(entry).collect()
+}
+
+/// The objects whose traffic Weir's defaults would change.
+pub(super) fn traffic_changes(found: &Installation) -> Vec<Unsupported> {
+    let objects = found.resources.iter().chain(&found.consumers).chain(found.of_kind("ConfigMap")).cloned();
+    let cluster = Snapshot::new(objects, &found.controller, namespace(&found.controller)).of_kube_ovn();
+
+    let entry = |Change { name, consequence, remedy, objects }| Unsupported {
+        name: name.to_owned(),
+        consequence: format!("{consequence}; to avoid that, {remedy}"),
+        objects,
+    };
+    changes::find(&cluster).into_iter().map(entry).collect()
 }
 
 /// Juju's charm reapplies Kube-OVN from outside the cluster, and marks only the nodes.

@@ -33,6 +33,8 @@ pub(super) struct Installation {
     pub(super) resources: Vec<Value>,
     /// The Deployments, DaemonSets, StatefulSets and CronJobs of all namespaces.
     pub(super) all_workloads: Vec<Value>,
+    /// The namespaces, pods, Services and policies of the whole cluster.
+    pub(super) consumers: Vec<Value>,
     /// The addresses that are connected to the databases.
     pub(super) database_peers: BTreeSet<IpAddr>,
     /// The Secrets or ConfigMaps in which Helm keeps the release.
@@ -68,6 +70,8 @@ impl Installation {
             "deployments.apps,daemonsets.apps,statefulsets.apps,cronjobs.batch",
             "--all-namespaces",
         ])?;
+        let consumers = api.cluster.list_served(&crate::changes::kubectl_kinds(), &["--all-namespaces"])?;
+        found.consumers = consumers.into_iter().map(|object| object.0).collect();
         found.serves_admission_policies = api.serves_admission_policies()?;
         if let Some((release, namespace)) = found.release() {
             let selector = format!("--selector=owner=helm,name={release}");
@@ -141,6 +145,7 @@ impl Installation {
             objects,
             resources: Vec::new(),
             all_workloads: Vec::new(),
+            consumers: Vec::new(),
             database_peers: BTreeSet::new(),
             release_records: Vec::new(),
             serves_admission_policies: true,

@@ -9,10 +9,8 @@ mod chain;
 mod checks;
 mod database;
 mod dependents;
-mod flags;
 mod helper;
 mod installation;
-mod object;
 mod order;
 mod plan;
 #[cfg(test)]
@@ -49,6 +47,7 @@ use self::steps::Step;
 use self::switch::Switch;
 use crate::cluster::{Cluster, MetaExt};
 use crate::util::output::print;
+use crate::util::{flags, object};
 
 /// Options of `migrate`.
 #[derive(Debug, clap::Args)]
@@ -69,7 +68,7 @@ pub(crate) struct Options {
     /// Chart values that override the derived ones; repeatable
     #[arg(short = 'f', long, value_name = "FILE")]
     values: Vec<PathBuf>,
-    /// Migrate although these unsupported features are in use, as the report names them
+    /// Accept these unsupported features and changes of traffic, as the report names them
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     allow: Vec<String>,
     /// Directory for the backup, the chart values and the progress
@@ -159,6 +158,7 @@ fn inspect(api: &Api, options: &Options) -> Result<(Installation, Plan)> {
     let mut problems = checks::problems(&found, &derived, &values);
     let mut unsupported = checks::unsupported(&found);
     unsupported.extend(dependents::unsupported(&found, &values));
+    unsupported.extend(checks::traffic_changes(&found));
     let mut plan = Plan::new(&found, values, api.cluster.namespace(), &options.release)?;
     if found.release().is_some() && plan.release_records.is_empty() {
         unsupported.push(Unsupported {

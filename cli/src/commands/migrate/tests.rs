@@ -126,6 +126,20 @@ fn unsupported_settings_are_named(#[case] from: &str, #[case] to: &str, #[case] 
 }
 
 #[test]
+fn dormant_policies_must_be_accepted_and_flags_without_effect_are_dropped() {
+    let flags = "--skip-conntrack-dst-cidrs=10.0.0.0/8\n              - --enable-anp=false";
+    let mut found = installation(&[("--skip-conntrack-dst-cidrs=", flags)]);
+    assert!(checks::traffic_changes(&found).is_empty());
+
+    found.consumers.push(json!({"kind": "AdminNetworkPolicy", "metadata": {"name": "deny"}}));
+    let [change] = &checks::traffic_changes(&found)[..] else { panic!("not one change") };
+    assert_eq!((&*change.name, &*change.objects.concat()), ("dormant-policies", "AdminNetworkPolicy/deny"));
+
+    let values = plan(&found).values.to_string();
+    assert!(!values.contains("skip-conntrack") && !values.contains("enable-anp"), "{values}");
+}
+
+#[test]
 fn an_encrypted_cluster_stays_encrypted_and_keeps_its_ca() {
     let found = installation(&[("--enable-ovn-ipsec=false", "--enable-ovn-ipsec=true")]);
     assert!(unsupported(&found).is_empty());
@@ -343,7 +357,7 @@ fn the_plan_recreates_what_is_immutable() {
 }
 
 #[rstest]
-#[case(true, 4)]
+#[case(true, 6)]
 #[case(false, 0)]
 fn the_admission_policy_is_added_and_rolled_back_where_served(#[case] served: bool, #[case] objects: usize) {
     let plan = plan(&Installation { serves_admission_policies: served, ..installation(&[]) });

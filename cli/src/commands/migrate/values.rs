@@ -14,9 +14,13 @@ use crate::cluster::service_links;
 /// The agent's default `--cni-conf-name`.
 pub(super) const CNI_CONFIGURATION: &str = "01-kube-ovn.conflist";
 
-/// A flag that only old releases have, and those that name Kube-OVN's image or a log directory that Weir does not mount.
-const DROPPED_FLAGS: [&str; 7] = [
+/// Flags that Weir lacks, refuses or ignores, and those that name Kube-OVN's image or a log directory that Weir does not mount.
+const DROPPED_FLAGS: [&str; 11] = [
     "pod-default-fip-type",
+    "cert-manager-ipsec-cert",
+    "cert-manager-issuer-name",
+    "skip-conntrack-dst-cidrs",
+    "enable-anp",
     "image",
     "logtostderr",
     "alsologtostderr",
@@ -110,8 +114,7 @@ pub(super) fn derive(found: &Installation) -> Result<Value> {
         "tls": {"enabled": found.tls(), "generate": found.tls().then_some(false), "secretName": secret},
         "networking": networking,
         "ipsec": {"enabled": ipsec},
-        "webhook": {"enabled": find(&found.objects, "ValidatingWebhookConfiguration/kube-ovn-webhook").map(|_| true),
-            "ordering": find(&found.objects, "ValidatingWebhookConfiguration/kube-ovn-webhook").map(|_| "strict")},
+        "webhook": {"ordering": find(&found.objects, "ValidatingWebhookConfiguration/kube-ovn-webhook").map(|_| "strict")},
         "hostPaths": {
             "ovnData": host_path(&found.central, "/etc/ovn"),
             "ovsData": host_path(&found.ovs, "/etc/openvswitch"),

@@ -46,15 +46,18 @@ pub(super) fn check(snapshot: &Snapshot, record: &Record, report: &mut Report) {
         names_where(&|policy| blocks(policy).any(|block| separates(block, previous, &new))),
     );
 
-    let is_served = |object: &Value| {
-        let is_admin_policy = field(object, "/apiVersion").starts_with("policy.networking.k8s.io/");
-        object["kind"] == "IPPool"
-            || (is_admin_policy && record.values["controller"]["adminPolicies"] == true)
-    };
+    let is_admin_policy =
+        |object: &Value| field(object, "/apiVersion").starts_with("policy.networking.k8s.io/");
+    let is_served = |object: &Value| object["kind"] == "IPPool" || is_admin_policy(object);
     let describe = |object: &Value| {
         let name = format!("{}/{}", field(object, "/metadata/namespace"), field(object, "/metadata/name"));
         format!("{} {}", field(object, "/kind"), name.trim_start_matches('/'))
     };
+    report.differ(
+        "cluster-policies",
+        &format!("Weir enforces these cluster-wide policies on switched pods, even if {plugin} ignores them"),
+        snapshot.vendor_objects.iter().filter(|object| is_admin_policy(object)).map(describe),
+    );
     report.differ(
         "vendor-objects",
         "these objects are not converted, and have no effect on a switched pod",

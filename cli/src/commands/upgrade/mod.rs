@@ -18,6 +18,7 @@ use kube::api::{DeleteParams, Preconditions};
 
 use self::plan::Step;
 use self::state::{PodState, Workload};
+use crate::changes::{self, Allow};
 use crate::cluster::wait::{self, Progress};
 use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, Name, switches};
 use crate::cluster::{Cluster, Connection, pull};
@@ -25,14 +26,22 @@ use crate::util::output::say;
 
 /// Options of `upgrade`.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Apply the new manifests first. The chart runs this command after `helm upgrade`.")]
+#[command(
+    after_help = "Run it with --prepare, apply the new manifests, and run it again without. The chart does both \
+    with `helm upgrade`."
+)]
 pub(crate) struct Options {
     /// Print what would be restarted, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Run this before applying manifests with a newer OVN, so that the nodes go first if OVN supports that
+    /// Only list the objects whose traffic this release would change, and fail unless --allow accepts each change
+    #[arg(long, conflicts_with_all = ["dry_run", "prepare"])]
+    check: bool,
+    /// Run this before applying the new manifests: it does --check, and lets the nodes go first if OVN supports that
     #[arg(long, value_name = "OVN_VERSION", conflicts_with = "dry_run")]
     prepare: Option<Option<String>>,
+    #[command(flatten)]
+    allow: Allow,
     #[command(flatten)]
     pace: Pace,
 }
@@ -64,9 +73,19 @@ impl Default for Pace {
 pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
     cluster.connect(async |connection| {
         let pace = &options.pace;
+        if options.check {
+            changes::check(connection, &options.allow).await?;
+            say("the upgrade may proceed");
+            return Ok(());
+        }
         if let Some(version) = &options.prepare {
+            changes::check(connection, &options.allow).await?;
             return order::prepare(connection, version.as_deref()).await;
         }
+        if options.dry_run {
+            eprint!("{}", options.allow.describe(&changes::of_running_release(connection).await?));
+        }
+
         let nodes = connection.nodes().await?;
         if let Some(unknown) = pace.skip_node.iter().find(|node| !nodes.contains_key(*node)) {
             anyhow::bail!("--skip-node: there is no node {unknown}");

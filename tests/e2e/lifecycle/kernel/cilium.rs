@@ -21,7 +21,7 @@ use serde_json::json;
 const VALUES: [&str; 3] = [
     "agent.cniConfName=10-kube-ovn.conflist",
     "controller.extraArgs={--enable-lb=false,--enable-np=false}",
-    "controller.adminPolicies=false,ovn.alwaysRaft=true",
+    "ovn.alwaysRaft=true",
 ];
 
 fn create(name: &str) -> Result<Lab> {

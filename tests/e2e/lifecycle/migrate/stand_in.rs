@@ -120,13 +120,18 @@ fn create_certificates(cluster: &Cluster, scratch: &Path) -> Result<()> {
     cluster.kubectl(&["-n", SYSTEM, "delete", "pod", "pki", "--now", "--wait=false"]).map(drop)
 }
 
-/// Weir's CRDs without the status field that only Weir writes.
+/// Weir's CRDs without the status field that only Weir writes, and without the rules of a whole spec, which refuse
+/// a `bfdPort`.
 fn definitions() -> Result<Vec<Value>> {
     let definition = |(_, yaml): (_, String)| {
         let mut definition: Value = serde_yaml_ng::from_str(&yaml)?;
         let status = "/spec/versions/0/schema/openAPIV3Schema/properties/status/properties";
         if let Some(Value::Object(fields)) = definition.pointer_mut(status) {
             fields.remove("acceptedSpec");
+        }
+        let spec = "/spec/versions/0/schema/openAPIV3Schema/properties/spec";
+        if let Some(Value::Object(schema)) = definition.pointer_mut(spec) {
+            schema.remove("x-kubernetes-validations");
         }
         Ok(definition)
     };

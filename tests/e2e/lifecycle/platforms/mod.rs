@@ -23,12 +23,16 @@ fn install_stand_ins(cluster: &Cluster, platform: &str) -> Result<()> {
     step("install the stand-ins", || stand_in::install(cluster, shape, &fixtures[platform], &folder))
 }
 
-/// Runs `weir migrate` with these chart values. The stored state has a `bfdPort`.
+/// Runs `weir migrate` with these chart values. The stored state has a `bfdPort`, and a policy on an underlay pod.
 fn migrate(cluster: &Cluster, mut values: Value, arguments: &[&str]) -> Result<()> {
     let lab = install::values(&cluster.lab, &install::Options::default())?;
     json_patch::merge(&mut values, &json!({"apiServer": lab["apiServer"]}));
     std::fs::write(cluster.lab.path(FOLDER).join("lab.yaml"), values.to_string())?;
-    weir(cluster, &[arguments, &["--allow=bfdPort", "--values=lab.yaml", "--image", images::WEIR]].concat())
+    weir(
+        cluster,
+        &[arguments, &["--allow=bfdPort,underlay-policies", "--values=lab.yaml", "--image", images::WEIR]]
+            .concat(),
+    )
 }
 
 fn weir(cluster: &Cluster, arguments: &[&str]) -> Result<()> {

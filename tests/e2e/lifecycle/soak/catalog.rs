@@ -79,15 +79,10 @@ pub(super) fn read(plan: &Plan) -> Result<Vec<Feature>> {
     Ok(features)
 }
 
-/// The features and objects that the last release can serve.
+/// The features that the last release can serve.
 pub(super) fn read_released(plan: &Plan) -> Result<Vec<Feature>> {
-    const UNRELEASED_KINDS: [&str; 1] = ["EgressIP"];
-
     let mut features = read(plan)?;
     features.retain(|feature| !feature.unreleased);
-    for feature in &mut features {
-        feature.objects.retain(|object| UNRELEASED_KINDS.iter().all(|kind| object["kind"] != *kind));
-    }
     Ok(features)
 }
 

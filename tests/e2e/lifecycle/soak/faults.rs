@@ -105,6 +105,8 @@ pub(super) fn upgrade(cluster: &Cluster, during: impl FnOnce() -> Result<()>) ->
     }
     let mut options = super::options();
     options.set.push(format!("image.tag={tag},hooks.wait=false"));
+    let accepted = crate::upgrade::changes_to_accept(cluster)?;
+    options.set.extend((!accepted.is_empty()).then(|| format!("hooks.allow={{{accepted}}}")));
     install::apply(&cluster.lab, &options)?;
     during()?;
     ko(cluster, "upgrade")?;

@@ -39,7 +39,7 @@ use crate::upgrade::LAST;
 const CHANGES: usize = 6;
 
 fn options() -> Options {
-    let on = ["webhook", "tenantNetworks", "flows", "monitoring", "speaker"];
+    let on = ["tenantNetworks", "flows", "monitoring", "speaker"];
     let set = on.map(|feature| format!("{feature}.enabled=true")).into();
     Options { members: 3, kube_proxy: Mode::None, set, ..Options::default() }
 }
@@ -49,7 +49,9 @@ fn create_lab(name: &str) -> Result<Lab> {
 }
 
 fn create_lab_of_last_release(name: &str) -> Result<Lab> {
-    equip(earlier::prepare(LAST, name, 3, Family::Dual, &options())?)
+    let mut options = options();
+    options.set.push("webhook.enabled=true,controller.adminPolicies=true".into());
+    equip(earlier::prepare(LAST, name, 3, Family::Dual, &options)?)
 }
 
 /// Adds what the features need beside Weir.
@@ -188,6 +190,8 @@ fn link_node(cluster: &Cluster) -> Result<String> {
 
 /// Creates every feature of the last release, and upgrades during random changes while denied traffic is sent.
 fn upgrade_under_changes(cluster: &Cluster, seed: u64) -> Result<()> {
+    // The last release ignores the new fields, which keep their objects' traffic as it is.
+    crate::upgrade::apply_new_crds(cluster)?;
     let features = catalog::read_released(&cluster.lab.plan)?;
     let mut changes = Changes { cluster, features: &features, random: StdRng::seed_from_u64(seed) };
     changes.create(true)?;

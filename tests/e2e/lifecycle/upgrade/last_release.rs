@@ -1,11 +1,13 @@
-//! From the charts of the last two releases to this one, by way of an upgrade that Helm gives up on.
+//! From the charts of earlier releases to this one, by way of an upgrade that Helm gives up on.
 
 use e2e::databases::ko;
 use lab::ovn::Ovn;
 
 use super::*;
 
-const BEFORE_LAST: &str = "787f35fb";
+const BEFORE_LAST: &str = "ea14a21f";
+/// The last release whose image had only the OVN of Debian's stable suite.
+const WITH_STABLE_OVN: &str = "787f35fb";
 
 fn install_release(cluster: &Cluster, release: &Release, commit: &str) -> Result<()> {
     let (lab, options) = (&cluster.lab, Options::default());
@@ -92,9 +94,9 @@ fn from_the_release_before() -> Result<()> {
 
 /// Weir and OVN change in one step, since that release has the OVN of Debian's stable suite.
 #[test]
-fn from_the_release_before_to_the_default_image() -> Result<()> {
-    let release = earlier::release(&Cache::open()?, BEFORE_LAST)?;
-    crate::ovn::upgrade_to(&Ovn::fetch("")?, |cluster| install_release(cluster, &release, BEFORE_LAST))
+fn from_an_older_release_to_the_default_image() -> Result<()> {
+    let release = earlier::release(&Cache::open()?, WITH_STABLE_OVN)?;
+    crate::ovn::upgrade_to(&Ovn::fetch("")?, |cluster| install_release(cluster, &release, WITH_STABLE_OVN))
 }
 
 fn upgrade_from(commit: &str) -> Result<()> {

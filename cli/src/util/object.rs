@@ -3,84 +3,84 @@
 
 use serde_json::Value;
 
-pub(super) use crate::util::json::field as text;
-use crate::util::output::first_few;
+pub(crate) use super::json::field as text;
+use super::output::first_few;
 
 /// The elements of an array, or none.
-pub(super) fn items(value: &Value) -> &[Value] {
+pub(crate) fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
-pub(super) fn kind(object: &Value) -> &str {
+pub(crate) fn kind(object: &Value) -> &str {
     text(object, "/kind")
 }
 
-pub(super) fn name(object: &Value) -> &str {
+pub(crate) fn name(object: &Value) -> &str {
     text(object, "/metadata/name")
 }
 
 /// `Kind/name`, which is unique among the objects of an installation.
-pub(super) fn id(object: &Value) -> String {
+pub(crate) fn id(object: &Value) -> String {
     format!("{}/{}", kind(object), name(object))
 }
 
-pub(super) fn namespace(object: &Value) -> &str {
+pub(crate) fn namespace(object: &Value) -> &str {
     text(object, "/metadata/namespace")
 }
 
 /// `Kind/namespace/name`, or [`id`] without a namespace.
-pub(super) fn qualified(object: &Value) -> String {
+pub(crate) fn qualified(object: &Value) -> String {
     match namespace(object) {
         "" => id(object),
         namespace => format!("{}/{namespace}/{}", kind(object), name(object)),
     }
 }
 
-pub(super) fn find<'a>(objects: &'a [Value], wanted: &str) -> Option<&'a Value> {
+pub(crate) fn find<'a>(objects: &'a [Value], wanted: &str) -> Option<&'a Value> {
     objects.iter().find(|object| wanted.split_once('/') == Some((kind(object), name(object))))
 }
 
-pub(super) fn is_workload(object: &Value) -> bool {
+pub(crate) fn is_workload(object: &Value) -> bool {
     matches!(kind(object), "Deployment" | "DaemonSet")
 }
 
-pub(super) fn is_deleted(object: &Value) -> bool {
+pub(crate) fn is_deleted(object: &Value) -> bool {
     !object["metadata"]["deletionTimestamp"].is_null()
 }
 
-pub(super) fn pod_spec(object: &Value) -> &Value {
+pub(crate) fn pod_spec(object: &Value) -> &Value {
     let object = object.pointer("/spec/jobTemplate").unwrap_or(object);
     object.pointer("/spec/template/spec").unwrap_or(&object["spec"])
 }
 
 /// The main container.
-pub(super) fn container(object: &Value) -> &Value {
+pub(crate) fn container(object: &Value) -> &Value {
     &pod_spec(object)["containers"][0]
 }
 
 /// The `app` label of the pods. All of Kube-OVN's installers set it as Weir does, whatever they select by.
-pub(super) fn app(object: &Value) -> &str {
+pub(crate) fn app(object: &Value) -> &str {
     text(object.pointer("/spec/template").unwrap_or(object), "/metadata/labels/app")
 }
 
 /// Distinguishes Weir from Kube-OVN, which have no command in common. Admission webhooks may rewrite images.
-pub(super) fn same_program(a: &Value, b: &Value) -> bool {
+pub(crate) fn same_program(a: &Value, b: &Value) -> bool {
     container(a)["command"] == container(b)["command"]
 }
 
 /// A container's command followed by its arguments.
-pub(super) fn words(container: &Value) -> impl Iterator<Item = &str> {
+pub(crate) fn words(container: &Value) -> impl Iterator<Item = &str> {
     items(&container["command"]).iter().chain(items(&container["args"])).filter_map(Value::as_str)
 }
 
 /// A literal, non-empty environment variable of the main container.
-pub(super) fn env<'a>(object: &'a Value, variable: &str) -> Option<&'a str> {
+pub(crate) fn env<'a>(object: &'a Value, variable: &str) -> Option<&'a str> {
     let entry = items(&container(object)["env"]).iter().rfind(|entry| entry["name"] == variable)?;
     Some(entry["value"].as_str()?.trim()).filter(|value| !value.is_empty())
 }
 
 /// The volume that any container mounts at `path`, with or without a leading `/var`.
-pub(super) fn volume<'a>(object: &'a Value, path: &str) -> Option<&'a Value> {
+pub(crate) fn volume<'a>(object: &'a Value, path: &str) -> Option<&'a Value> {
     let spec = pod_spec(object);
     let containers = items(&spec["containers"]).iter().chain(items(&spec["initContainers"]));
     let mut mounts = containers.flat_map(|container| items(&container["volumeMounts"]));
@@ -89,7 +89,7 @@ pub(super) fn volume<'a>(object: &'a Value, path: &str) -> Option<&'a Value> {
 }
 
 /// The node's directory that is mounted at `path`.
-pub(super) fn host_path<'a>(object: &'a Value, path: &str) -> Option<&'a str> {
+pub(crate) fn host_path<'a>(object: &'a Value, path: &str) -> Option<&'a str> {
     volume(object, path)?["hostPath"]["path"].as_str()
 }
 
@@ -99,16 +99,16 @@ fn readiness(object: &Value) -> &str {
     ready.map_or("", |condition| text(condition, "/status"))
 }
 
-pub(super) fn is_ready(pod: &Value) -> bool {
+pub(crate) fn is_ready(pod: &Value) -> bool {
     readiness(pod) == "True" && !is_deleted(pod)
 }
 
-pub(super) fn node_of(pod: &Value) -> &str {
+pub(crate) fn node_of(pod: &Value) -> &str {
     text(pod, "/spec/nodeName")
 }
 
 /// A pod's name and why it is not ready.
-pub(super) fn describe(pod: &Value) -> String {
+pub(crate) fn describe(pod: &Value) -> String {
     let status = &pod["status"];
     let containers =
         items(&status["initContainerStatuses"]).iter().chain(items(&status["containerStatuses"]));
@@ -124,6 +124,6 @@ pub(super) fn describe(pod: &Value) -> String {
 }
 
 /// Joins the first few names.
-pub(super) fn abridged(names: &[String]) -> String {
+pub(crate) fn abridged(names: &[String]) -> String {
     first_few(names, 8)
 }

@@ -6,11 +6,11 @@ use super::object::words;
 
 /// Names without dashes, and their values, in the order given.
 #[derive(Debug, Default)]
-pub(super) struct Flags(Vec<(String, Option<String>)>);
+pub(crate) struct Flags(Vec<(String, Option<String>)>);
 
 impl Flags {
     /// Reads `--name=value`, `--name value` and `--name`. Of a repeated flag, the last counts.
-    pub(super) fn of(container: &Value) -> Self {
+    pub(crate) fn of(container: &Value) -> Self {
         let mut flags = Self::default();
         for word in words(container) {
             if word.starts_with('-') {
@@ -26,29 +26,29 @@ impl Flags {
     }
 
     /// A flag's value, unless it is empty. A bare flag is `true`.
-    pub(super) fn get(&self, name: &str) -> Option<&str> {
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
         let (_, value) = self.0.iter().find(|(flag, _)| flag == name)?;
         Some(value.as_deref().unwrap_or("true")).filter(|value| !value.is_empty())
     }
 
     /// Whether a flag has a value other than those that Go reads as false.
-    pub(super) fn is_on(&self, name: &str) -> bool {
+    pub(crate) fn is_on(&self, name: &str) -> bool {
         self.get(name).is_some_and(|value| !matches!(&*value.to_lowercase(), "false" | "f" | "0"))
     }
 
     /// Removes a flag and returns its value.
-    pub(super) fn take(&mut self, name: &str) -> Option<String> {
+    pub(crate) fn take(&mut self, name: &str) -> Option<String> {
         let value = self.get(name).map(str::to_owned);
         self.0.retain(|(flag, _)| flag != name);
         value
     }
 
-    pub(super) fn set(&mut self, name: &str, value: &str) {
+    pub(crate) fn set(&mut self, name: &str, value: &str) {
         self.take(name);
         self.0.push((name.to_owned(), Some(value.to_owned())));
     }
 
-    pub(super) fn into_arguments(self) -> Vec<String> {
+    pub(crate) fn into_arguments(self) -> Vec<String> {
         let argument = |(name, value)| match value {
             Some(value) => format!("--{name}={value}"),
             None => format!("--{name}"),
