@@ -1,5 +1,5 @@
-# Rules for the namespace of network-policy.yaml, which its owners cannot override. Needs the chart value
-# controller.adminPolicies and the ClusterNetworkPolicy CRD.
+# Rules for the namespace of network-policy.yaml, which its owners cannot override. Needs the
+# ClusterNetworkPolicy CRD.
 #
 #   kubectl apply -f examples/network-policy.yaml -f examples/admin-policy.yaml
 #   kubectl -n example-policy exec deploy/other -- wget -qO- http://web   # works despite deny-ingress

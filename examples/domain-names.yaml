@@ -1,4 +1,4 @@
-# A namespace whose pods reach only DNS and some domain names. Needs the chart value controller.adminPolicies and the
+# A namespace whose pods reach only DNS and some domain names. Needs the
 # ClusterNetworkPolicy CRD of the experimental channel.
 #
 #   kubectl apply -f examples/domain-names.yaml

@@ -1,8 +1,6 @@
 # A Subnet that the admission webhook refuses: it overlaps the default subnet, 10.16.0.0/16.
 #
 #   kubectl apply --dry-run=server -f examples/refused.yaml
-#
-# Without the chart value webhook.enabled, it is stored and its condition has the same message.
 apiVersion: kubeovn.io/v1
 kind: Subnet
 metadata:

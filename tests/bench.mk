@@ -2,7 +2,7 @@
 
 # What `make bench-controller` measures; see docs/reference/performance.md.
 BENCH_NAME ?= Weir
-BENCH_COMMAND ?= target/release/kube-ovn-controller --enable-anp=true
+BENCH_COMMAND ?= target/release/kube-ovn-controller
 BENCH_RESULTS := docs/reference/performance
 RIG = WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_LAB_PROGRAM=$(LAB)
 

@@ -24,8 +24,10 @@ pub mod scale;
 pub mod schema;
 pub mod selector;
 pub mod service_link;
+pub mod source_ports;
 pub mod spec;
 pub mod spelling;
+mod unreadable;
 pub mod yaml;
 
 pub use kinds::*;

@@ -46,13 +46,13 @@ pub fn server_config(terms: Terms<'_>, name: &str) -> io::Result<Arc<ServerConfi
     Ok(Arc::new(config))
 }
 
-/// A server configuration with a new key, and its self-signed certificate for `name` in PEM. It is for clients that are
+/// A server configuration with a new key, and its self-signed certificate for `names` in PEM. It is for clients that are
 /// given the certificate, and does not expire.
 ///
 /// # Errors
 /// If no key can be generated.
-pub fn pinned_server_config(name: &str) -> io::Result<(Arc<ServerConfig>, String)> {
-    let generated = rcgen::generate_simple_self_signed([name.to_owned()]).map_err(io::Error::other)?;
+pub fn pinned_server_config(names: &[String]) -> io::Result<(Arc<ServerConfig>, String)> {
+    let generated = rcgen::generate_simple_self_signed(names).map_err(io::Error::other)?;
     let key = PrivateKeyDer::Pkcs8(generated.signing_key.serialize_der().into());
     let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()

@@ -29,7 +29,6 @@ fn config() -> Config {
         "controller",
         "--default-cidr=10.0.0.0/12",
         "--service-cluster-ip-range=10.240.0.0/16",
-        "--enable-anp",
     ])
     .unwrap();
     let environment = |name: &str| {

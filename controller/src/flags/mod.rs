@@ -206,6 +206,7 @@ mod tests {
     #[case("--enable-np=false", 0)]
     #[case("--enable-np=true", 0)]
     #[case("--enable-anp=true", 0)]
+    #[case("--enable-anp=false", 1)]
     #[case("--enable-dns-name-resolver=true", 1)]
     #[case("--gc-interval=360", 0)]
     #[case("--gc-interval=6m", 0)]

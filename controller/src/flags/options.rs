@@ -31,7 +31,7 @@ pub(crate) struct Webhook {
     pub(crate) port: u16,
     /// Whether objects must be applied in order. `None` keeps what the cluster has.
     pub(crate) strict: Option<bool>,
-    /// Whether it is registered by a Service instead of a URL.
+    /// Whether the route through a Service is tried before the direct one.
     pub(crate) via_service: bool,
 }
 

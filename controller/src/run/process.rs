@@ -113,7 +113,8 @@ pub async fn run_with_options(
     let changes = Changes::default();
     let (deliver, watches_in) = mpsc::channel(WATCH_QUEUE);
     let watches_stop = stop.child_token();
-    let resources = Resource::watched().into_iter().map(|resource| resource.under(&settings.core)).collect();
+    let adapt = |resource: Resource| if settings.standby { resource } else { resource.for_leader() };
+    let resources = Resource::watched().into_iter().map(adapt).collect();
     let watches = Watches::spawn(&api, resources, &Outlet::Updates(deliver.clone()), &watches_stop);
     drop(deliver);
     let files =
@@ -154,7 +155,7 @@ pub async fn run_with_options(
     let (queries_out, queries) = mpsc::channel(64);
     let (ask, questions) = mpsc::channel(256);
     let ask = Questions(ask);
-    let webhook_probe: Arc<OnceLock<Probe>> = Arc::default();
+    let webhook_probe: Arc<OnceLock<Result<Arc<Probe>, String>>> = Arc::default();
     let view = Arc::new(Diagnostics {
         started: Instant::now(),
         identity: identity.clone(),
@@ -227,7 +228,11 @@ pub async fn run_with_options(
                 ask.clone(),
                 stop.clone(),
             )
-            .await?;
+            .await;
+            // The network does not depend on the webhook, whose port another program may have.
+            if let Err(error) = &probe {
+                warn!(error, "objects are not checked on admission");
+            }
             let _ = webhook_probe.set(probe);
         }
         crate::flows::start(&core_config, &settings, &api, (authority.clone(), ask), &stop)?;
@@ -350,8 +355,8 @@ struct Diagnostics {
     changes: Changes,
     queries: mpsc::Sender<Query>,
     questions: Questions,
-    /// Set once the webhook has started.
-    webhook_probe: Arc<OnceLock<Probe>>,
+    /// Set once the webhook has started, or has failed to.
+    webhook_probe: Arc<OnceLock<Result<Arc<Probe>, String>>>,
 }
 
 impl Diagnostics {
@@ -392,7 +397,8 @@ impl diagnostics::Source for Diagnostics {
         Box::pin(async move {
             let core = self.query(Query::Status).await?;
             let webhook = match self.webhook_probe.get() {
-                Some(probe) => probe.status().await,
+                Some(Ok(probe)) => probe.status().await,
+                Some(Err(problem)) => Some(json!({ "reachable": false, "detail": problem })),
                 None => None,
             };
             let snapshot = self.health.shared.snapshot();

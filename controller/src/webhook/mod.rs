@@ -1,7 +1,8 @@
 //! The admission webhook: refuses bad objects, and keeps pods on the nodes that have their networks.
 //!
 //! Each controller listens with a certificate and a secret path of its own, and the leader registers itself. So the
-//! webhook needs no Secret, and by default no Service. Whatever goes wrong, a request is allowed.
+//! webhook needs no Secret, and a Service only where the API server cannot call it directly.
+//! Whatever goes wrong, a request is allowed.
 //!
 //! It reviews eight requests per namespace at a time, and one of over 64 KiB in all. Before it objects, it waits up to
 //! half a second for objects that were just created. The leader writes the two configurations named `weir-webhook`,
@@ -17,7 +18,7 @@ mod route;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use axum::Router;
@@ -29,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 use self::admit::{Reviewer, admit};
 pub(crate) use self::probe::Probe;
 use self::registration::Registration;
-use self::route::Route;
+use self::route::{Listener, Route};
 use crate::flags::options::Webhook;
 use crate::kube::client::{Api, ApiError};
 use crate::kube::leader_election::LeaderGuard;
@@ -54,26 +55,42 @@ pub(crate) async fn start(
     leader: LeaderGuard,
     questions: Questions,
     stop: CancellationToken,
-) -> Result<Probe, String> {
-    let failed = |error| format!("failed to start the webhook on port {port}: {error}");
-    let listener = TcpListener::bind(SocketAddr::new(ip, port)).await.map_err(failed)?;
-    let address = listener.local_addr().map_err(failed)?;
+) -> Result<Arc<Probe>, String> {
+    let failed = |error| {
+        format!("failed to start the webhook on port {port}: {error}; set webhook.port to a free one")
+    };
+    let socket = TcpListener::bind(SocketAddr::new(ip, port)).await.map_err(failed)?;
+    let address = socket.local_addr().map_err(failed)?;
     // Pods can reach the port, and must not learn about other namespaces from it.
-    let path = format!("/{}", uuid::Uuid::new_v4());
-    let route = Arc::new(Route { address, path, namespace: namespace.into(), via_service });
-    let (tls, certificate) = secure::pinned_server_config(&route.server_name()).map_err(failed)?;
+    let secret = uuid::Uuid::new_v4().to_string();
+    let listener = Listener { address, secret, namespace: namespace.into() };
+    let names = Route::ALL.map(|route| listener.server_name(route));
+    let (tls, certificate) = secure::pinned_server_config(&names).map_err(failed)?;
+
     let strict = Arc::new(AtomicBool::new(true));
     let reviewer = Reviewer::new(api.clone(), questions, strict.clone());
-    let calls = Arc::new(AtomicU64::new(0));
-    let probe =
-        Probe { api: api.clone(), leader: leader.clone(), route: route.clone(), calls: calls.clone() };
-    let handler = move |reviewer, body| {
-        calls.fetch_add(1, Ordering::Relaxed);
-        admit(reviewer, body)
+    let probe = Arc::new(Probe::new(api.clone(), leader.clone(), address));
+    let mut routes = Router::new();
+    for route in Route::ALL {
+        let probe = probe.clone();
+        let handler = move |reviewer, body| {
+            probe.count_call(route);
+            admit(reviewer, body)
+        };
+        routes = routes.route(&listener.path(route), post(handler));
+    }
+    let routes = routes.with_state(Arc::new(reviewer));
+    tokio::spawn(secure::serve(socket, tls, routes, Router::new(), stop.clone()));
+
+    let registration = Registration {
+        api: api.clone(),
+        listener,
+        probe: probe.clone(),
+        certificate,
+        prefers_service: via_service,
+        configured,
+        strict,
     };
-    let routes = Router::new().route(&route.path, post(handler)).with_state(Arc::new(reviewer));
-    tokio::spawn(secure::serve(listener, tls, routes, Router::new(), stop.clone()));
-    let registration = Registration { api: api.clone(), route, certificate, configured, strict };
     tokio::spawn(stop.run_until_cancelled_owned(registration.keep(leader)));
     Ok(probe)
 }

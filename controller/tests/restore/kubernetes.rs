@@ -30,7 +30,6 @@ fn core() -> Core {
         "--node-switch-cidr=100.64.0.0/16,fd00:100:64::/112",
         "--service-cluster-ip-range=10.96.0.0/12,fd00:10:96::/112",
         "--image=weir",
-        "--enable-anp",
     ]);
     let environment = |name: &str| match name {
         "POD_NAME" | "POD_NAMESPACE" => Some("kube-system".to_owned()),

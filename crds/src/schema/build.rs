@@ -70,22 +70,6 @@ impl Schema {
         self.with(VERBATIM, true)
     }
 
-    /// Makes the API server refuse an object with an unknown field, whichever validation the client asks for.
-    ///
-    /// The API server would normally drop such a field, which can widen a rule. Here it keeps the field. CEL cannot read
-    /// it, but counts it in the object's size. Call this after adding all fields.
-    pub(crate) fn closed(self) -> Self {
-        let names: Vec<&str> = self.fields().collect();
-        let count = |name: &&str| match *name {
-            // These are reserved words of CEL.
-            "import" | "namespace" => format!("(has(self.__{name}__) ? 1 : 0)"),
-            _ => format!("(has(self.{name}) ? 1 : 0)"),
-        };
-        let rule = format!("size(dyn(self)) == {}", Vec::from_iter(names.iter().map(count)).join(" + "));
-        let message = format!("has an unknown field; the known fields are {}", names.join(", "));
-        self.open().rule(&rule, &message)
-    }
-
     /// Only these values, for a status. A spec uses [`Self::only_keywords`].
     pub(crate) fn one_of(self, values: &[&str]) -> Self {
         self.with("enum", json!(values))
@@ -149,10 +133,14 @@ impl Schema {
     }
 
     /// A rule in the common expression language.
-    pub(crate) fn rule(mut self, rule: &str, message: &str) -> Self {
+    pub(crate) fn rule(self, rule: &str, message: &str) -> Self {
+        self.with_rule(json!({ "rule": rule, "message": message }))
+    }
+
+    pub(super) fn with_rule(mut self, rule: Value) -> Self {
         let rules = self.0.entry("x-kubernetes-validations").or_insert_with(|| json!([]));
         if let Value::Array(rules) = rules {
-            rules.push(json!({ "rule": rule, "message": message }));
+            rules.push(rule);
         }
         self
     }

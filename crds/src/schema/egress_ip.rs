@@ -18,5 +18,5 @@ pub(super) fn definition() -> Definition {
         age("Age"),
     ];
 
-    Definition::strict(crate::EgressIp::INFO, spec.closed()).status(status).columns(columns)
+    Definition::new(crate::EgressIp::INFO, spec.closed()).status(status).columns(columns)
 }

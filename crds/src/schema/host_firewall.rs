@@ -44,7 +44,7 @@ pub(super) fn definition() -> Definition {
         ("ingress", list(rule.closed()).max_items(128).about("The connections that it allows.")),
     ]);
     let columns = [column("Audit", ".spec.audit"), column("Ready", READY), age("Age")];
-    Definition::strict(crate::HostFirewall::INFO, spec.closed())
+    Definition::new(crate::HostFirewall::INFO, spec.closed())
         .status(object([("conditions", conditions())]))
         .columns(columns)
 }

@@ -2,9 +2,10 @@
 //! Tests compare the schemas with the Rust types and with those files.
 //!
 //! Types, defaults and limits follow Kube-OVN's, so existing objects stay valid. `spec` and `status` preserve
-//! unknown fields, so taking over from another release loses no data.
+//! unknown fields, so taking over from another release loses no data. New unknown fields in a spec are refused.
 
 mod build;
+mod closing;
 pub(crate) mod derived;
 mod egress_ip;
 mod gateways;
@@ -80,12 +81,14 @@ pub struct Definition {
 
 impl Definition {
     pub(crate) fn new(info: KindInfo, spec: Schema) -> Self {
-        Self::strict(info, spec.open())
-    }
-
-    /// Leaves unknown fields to the schema: `kubectl` refuses them, and after [`Schema::closed`] the API server does.
-    pub(crate) fn strict(info: KindInfo, spec: Schema) -> Self {
-        Self { info, columns: Vec::new(), metadata: None, spec, status: None, scale: false }
+        Self {
+            info,
+            columns: Vec::new(),
+            metadata: None,
+            spec: spec.closed_spec(),
+            status: None,
+            scale: false,
+        }
     }
 
     pub(crate) fn columns(mut self, columns: impl IntoIterator<Item = Column>) -> Self {

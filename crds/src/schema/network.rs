@@ -298,7 +298,7 @@ pub(super) fn vpc() -> Definition {
         ("enableExternal", flag().about("Connect to the default external subnet.")),
         ("extraExternalSubnets", texts().about("External subnets to connect to.")),
         ("enableBfd", flag().about("Watch the external gateway nodes with BFD.")),
-        ("bfdPort", bfd_port.about("Kube-OVN's router port for BFD. A gateway's bfd works without it.")),
+        ("bfdPort", bfd_port.about("Kube-OVN's router port for BFD, which cannot be newly enabled. A gateway's bfd works without it.")),
     ]);
     let status = object([
         ("conditions", conditions()),
@@ -320,7 +320,10 @@ pub(super) fn vpc() -> Definition {
         ("enableBfd", flag()),
         ("bfdPort", object([("name", text()), ("ip", text()), ("nodes", texts())])),
     ]);
-    let spec = spec.with_fields_of::<added::VpcFields>();
+    let spec = spec.with_fields_of::<added::VpcFields>().refuse_new(
+        "self.?bfdPort.?enabled.orValue(false)",
+        "bfdPort has no effect, since OVN runs no session on that port; remove it, and set bfd on the gateway",
+    );
     Definition::new(crate::Vpc::INFO, spec).status(status).columns([
         column("EnableExternal", ".status.enableExternal").typed("boolean"),
         column("EnableBfd", ".status.enableBfd").typed("boolean"),

@@ -113,6 +113,12 @@ pub(super) fn class() -> Definition {
             "serverSocket",
             text().about("The daemon's socket, if the chart's hostPaths.ovsRun is not the default."),
         ),
+        (
+            "externalNameDomains",
+            list(text().max_length(254)).max_items(64).about(
+                "The outside domains, with their subdomains, to which the namespaces' ExternalName Services may lead.",
+            ),
+        ),
         ("quota", quota.closed().about("Limits for each namespace.")),
         (
             "serviceLink",

@@ -146,7 +146,7 @@ pub struct Flags {
     /// Take part in the encryption of tunnels with IPsec; the chart's `ipsec.enabled` sets it.
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub enable_ovn_ipsec: bool,
-    /// Get IPsec certificates from cert-manager (not implemented).
+    /// Must be false: ovn-central signs the IPsec certificates.
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub cert_manager_ipsec_cert: bool,
     /// Name of the cert-manager issuer for IPsec certificates.
@@ -376,8 +376,8 @@ impl Flags {
             "the daemon does not run ovs-vsctl; remove the flag",
         );
         check(
-            self.cert_manager_ipsec_cert || self.cert_manager_issuer_name != "kube-ovn",
-            "cert-manager-ipsec-cert, cert-manager-issuer-name",
+            self.cert_manager_issuer_name != "kube-ovn",
+            "cert-manager-issuer-name",
             "ovn-central signs the certificates; put your own CA into the Secret ovn-ipsec-ca",
         );
         check(

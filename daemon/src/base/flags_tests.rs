@@ -128,7 +128,6 @@ fn flags_without_effect_are_reported() {
         ("default-provider-name", "other"),
         ("enable-pprof", "true"),
         ("ovs-vsctl-concurrency", "5"),
-        ("cert-manager-ipsec-cert", "true"),
         ("cert-manager-issuer-name", "other"),
         ("ovn-ipsec-cert-duration", "1"),
         // Set without the flag that they depend on.

@@ -33,6 +33,10 @@ spec:
             - name
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: has an unknown field; the known fields are name
+              optionalOldSelf: true
+              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.name) ? 1 : 0))).isSorted()'
           status:
             properties:
               resolvedNames:

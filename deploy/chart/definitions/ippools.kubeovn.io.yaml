@@ -151,6 +151,10 @@ spec:
             - subnet
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: has an unknown field; the known fields are allocation, enableAddressSet, ips, loadBalancer, namespaces, preAllocate, size, subnet
+              optionalOldSelf: true
+              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.allocation) ? 1 : 0) + (has(spec.enableAddressSet) ? 1 : 0) + (has(spec.ips) ? 1 : 0) + (has(spec.loadBalancer) ? 1 : 0) + (has(spec.namespaces) ? 1 : 0) + (has(spec.preAllocate) ? 1 : 0) + (has(spec.size) ? 1 : 0) + (has(spec.subnet) ? 1 : 0))).isSorted()'
           status:
             properties:
               acceptedSpec:

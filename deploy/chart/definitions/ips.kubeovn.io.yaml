@@ -83,6 +83,10 @@ spec:
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: has an unknown field; the known fields are attachIps, attachMacs, attachSubnets, containerID, ipAddress, macAddress, namespace, nodeName, podName, podType, subnet, v4IpAddress, v6IpAddress
+              optionalOldSelf: true
+              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.attachIps) ? 1 : 0) + (has(spec.attachMacs) ? 1 : 0) + (has(spec.attachSubnets) ? 1 : 0) + (has(spec.containerID) ? 1 : 0) + (has(spec.ipAddress) ? 1 : 0) + (has(spec.macAddress) ? 1 : 0) + (has(spec.__namespace__) ? 1 : 0) + (has(spec.nodeName) ? 1 : 0) + (has(spec.podName) ? 1 : 0) + (has(spec.podType) ? 1 : 0) + (has(spec.subnet) ? 1 : 0) + (has(spec.v4IpAddress) ? 1 : 0) + (has(spec.v6IpAddress) ? 1 : 0))).isSorted()'
         type: object
     served: true
     storage: true

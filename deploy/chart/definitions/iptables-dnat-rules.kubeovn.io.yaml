@@ -77,6 +77,10 @@ spec:
                   rule: self.matches(r'^\s*((?i)exclusive|share)[\s,]*$')
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: has an unknown field; the known fields are eip, externalPort, internalIp, internalPort, protocol, type
+              optionalOldSelf: true
+              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.eip) ? 1 : 0) + (has(spec.externalPort) ? 1 : 0) + (has(spec.internalIp) ? 1 : 0) + (has(spec.internalPort) ? 1 : 0) + (has(spec.protocol) ? 1 : 0) + (has(spec.type) ? 1 : 0))).isSorted()'
           status:
             properties:
               conditions:

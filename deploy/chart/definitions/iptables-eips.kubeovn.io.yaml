@@ -66,6 +66,10 @@ spec:
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: has an unknown field; the known fields are externalSubnet, macAddress, namespace, natGwDp, qosPolicy, v4ip, v6ip
+              optionalOldSelf: true
+              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.externalSubnet) ? 1 : 0) + (has(spec.macAddress) ? 1 : 0) + (has(spec.__namespace__) ? 1 : 0) + (has(spec.natGwDp) ? 1 : 0) + (has(spec.qosPolicy) ? 1 : 0) + (has(spec.v4ip) ? 1 : 0) + (has(spec.v6ip) ? 1 : 0))).isSorted()'
           status:
             properties:
               conditions:

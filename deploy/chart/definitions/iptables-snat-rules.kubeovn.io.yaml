@@ -48,6 +48,10 @@ spec:
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: has an unknown field; the known fields are eip, internalCIDR
+              optionalOldSelf: true
+              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.eip) ? 1 : 0) + (has(spec.internalCIDR) ? 1 : 0))).isSorted()'
           status:
             properties:
               conditions:

@@ -84,6 +84,10 @@ spec:
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: has an unknown field; the known fields are externalPort, internalPort, ipName, ipType, ovnEip, protocol, v4Ip, v6Ip, vpc
+              optionalOldSelf: true
+              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.externalPort) ? 1 : 0) + (has(spec.internalPort) ? 1 : 0) + (has(spec.ipName) ? 1 : 0) + (has(spec.ipType) ? 1 : 0) + (has(spec.ovnEip) ? 1 : 0) + (has(spec.protocol) ? 1 : 0) + (has(spec.v4Ip) ? 1 : 0) + (has(spec.v6Ip) ? 1 : 0) + (has(spec.vpc) ? 1 : 0))).isSorted()'
           status:
             properties:
               conditions:

@@ -80,6 +80,10 @@ spec:
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: has an unknown field; the known fields are bandwidth, externalSubnet, macAddress, type, v4Ip, v6Ip
+              optionalOldSelf: true
+              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.bandwidth) ? 1 : 0) + (has(spec.externalSubnet) ? 1 : 0) + (has(spec.macAddress) ? 1 : 0) + (has(spec.type) ? 1 : 0) + (has(spec.v4Ip) ? 1 : 0) + (has(spec.v6Ip) ? 1 : 0))).isSorted()'
           status:
             properties:
               conditions:

@@ -60,6 +60,10 @@ spec:
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: has an unknown field; the known fields are ipName, ovnEip, v4IpCidr, v6IpCidr, vpc, vpcSubnet
+              optionalOldSelf: true
+              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.ipName) ? 1 : 0) + (has(spec.ovnEip) ? 1 : 0) + (has(spec.v4IpCidr) ? 1 : 0) + (has(spec.v6IpCidr) ? 1 : 0) + (has(spec.vpc) ? 1 : 0) + (has(spec.vpcSubnet) ? 1 : 0))).isSorted()'
           status:
             properties:
               conditions:

@@ -57,6 +57,10 @@ spec:
                         type: string
                       type: array
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                  x-kubernetes-validations:
+                  - message: has an unknown field; the known fields are interface, nodes
+                    rule: 'size(dyn(self)) == (has(self.interface) ? 1 : 0) + (has(self.nodes) ? 1 : 0)'
                 maxItems: 32768
                 type: array
               defaultInterface:
@@ -92,12 +96,20 @@ spec:
                       - key
                       - operator
                       type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                      x-kubernetes-validations:
+                      - message: has an unknown field; the known fields are key, operator, values
+                        rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
                     type: array
                   matchLabels:
                     additionalProperties:
                       type: string
                     type: object
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are matchExpressions, matchLabels
+                  rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
               preserveVlanInterfaces:
                 description: Move the addresses and routes of the NIC's VLAN interfaces to the bridge.
                 type: boolean
@@ -115,6 +127,10 @@ spec:
             - defaultInterface
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: has an unknown field; the known fields are autoCreateVlanSubinterfaces, customInterfaces, defaultInterface, exchangeLinkName, excludeNodes, nodeSelector, preserveVlanInterfaces, vlanInterfaces
+              optionalOldSelf: true
+              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.autoCreateVlanSubinterfaces) ? 1 : 0) + (has(spec.customInterfaces) ? 1 : 0) + (has(spec.defaultInterface) ? 1 : 0) + (has(spec.exchangeLinkName) ? 1 : 0) + (has(spec.excludeNodes) ? 1 : 0) + (has(spec.nodeSelector) ? 1 : 0) + (has(spec.preserveVlanInterfaces) ? 1 : 0) + (has(spec.vlanInterfaces) ? 1 : 0))).isSorted()'
           status:
             properties:
               conditions:

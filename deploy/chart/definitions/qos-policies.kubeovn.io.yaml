@@ -67,6 +67,10 @@ spec:
                   required:
                   - name
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                  x-kubernetes-validations:
+                  - message: has an unknown field; the known fields are burstMax, direction, interface, matchType, matchValue, name, priority, rateMax
+                    rule: 'size(dyn(self)) == (has(self.burstMax) ? 1 : 0) + (has(self.direction) ? 1 : 0) + (has(self.interface) ? 1 : 0) + (has(self.matchType) ? 1 : 0) + (has(self.matchValue) ? 1 : 0) + (has(self.name) ? 1 : 0) + (has(self.priority) ? 1 : 0) + (has(self.rateMax) ? 1 : 0)'
                 maxItems: 32768
                 type: array
               bindingType:
@@ -77,6 +81,10 @@ spec:
                 type: boolean
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: has an unknown field; the known fields are bandwidthLimitRules, bindingType, shared
+              optionalOldSelf: true
+              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.bandwidthLimitRules) ? 1 : 0) + (has(spec.bindingType) ? 1 : 0) + (has(spec.shared) ? 1 : 0))).isSorted()'
           status:
             properties:
               bandwidthLimitRules:

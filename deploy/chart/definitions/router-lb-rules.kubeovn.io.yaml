@@ -71,6 +71,11 @@ spec:
                       minimum: 1
                       type: integer
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                  x-kubernetes-validations:
+                  - message: has an unknown field; the known fields are name, port, protocol, targetPort
+                    rule: 'size(dyn(self)) == (has(self.name) ? 1 : 0) + (has(self.port) ? 1 : 0) + (has(self.protocol) ? 1 : 0) + (has(self.targetPort) ? 1 : 0)'
+                maxItems: 32768
                 type: array
               selector:
                 description: key:value pairs that select backends.
@@ -85,6 +90,10 @@ spec:
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: has an unknown field; the known fields are endpoints, namespace, ovnEip, ports, selector, sessionAffinity, vpc
+              optionalOldSelf: true
+              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.endpoints) ? 1 : 0) + (has(spec.__namespace__) ? 1 : 0) + (has(spec.ovnEip) ? 1 : 0) + (has(spec.ports) ? 1 : 0) + (has(spec.selector) ? 1 : 0) + (has(spec.sessionAffinity) ? 1 : 0) + (has(spec.vpc) ? 1 : 0))).isSorted()'
           status:
             properties:
               conditions:

@@ -158,6 +158,10 @@ spec:
                 type: integer
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: has an unknown field; the known fields are access, allowSameGroupTraffic, egressRules, ingressRules, tier
+              optionalOldSelf: true
+              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.access) ? 1 : 0) + (has(spec.allowSameGroupTraffic) ? 1 : 0) + (has(spec.egressRules) ? 1 : 0) + (has(spec.ingressRules) ? 1 : 0) + (has(spec.tier) ? 1 : 0))).isSorted()'
           status:
             properties:
               allowSameGroupTraffic:

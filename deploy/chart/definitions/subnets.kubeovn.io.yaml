@@ -101,6 +101,10 @@ spec:
                       minimum: 0
                       type: integer
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                  x-kubernetes-validations:
+                  - message: has an unknown field; the known fields are action, direction, match, priority
+                    rule: 'size(dyn(self)) == (has(self.action) ? 1 : 0) + (has(self.direction) ? 1 : 0) + (has(self.match) ? 1 : 0) + (has(self.priority) ? 1 : 0)'
                 maxItems: 32768
                 type: array
               allocation:
@@ -223,12 +227,21 @@ spec:
                         - key
                         - operator
                         type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                        x-kubernetes-validations:
+                        - message: has an unknown field; the known fields are key, operator, values
+                          rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
                       type: array
                     matchLabels:
                       additionalProperties:
                         type: string
                       type: object
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                  x-kubernetes-validations:
+                  - message: has an unknown field; the known fields are matchExpressions, matchLabels
+                    rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                maxItems: 32768
                 type: array
               gatewayType:
                 description: distributed or centralized.
@@ -295,12 +308,21 @@ spec:
                         - key
                         - operator
                         type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                        x-kubernetes-validations:
+                        - message: has an unknown field; the known fields are key, operator, values
+                          rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
                       type: array
                     matchLabels:
                       additionalProperties:
                         type: string
                       type: object
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                  x-kubernetes-validations:
+                  - message: has an unknown field; the known fields are matchExpressions, matchLabels
+                    rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                maxItems: 32768
                 type: array
               namespaces:
                 description: Namespaces bound by name.
@@ -331,7 +353,15 @@ spec:
                           description: Source addresses and CIDRs, comma separated.
                           type: string
                       type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                      x-kubernetes-validations:
+                      - message: has an unknown field; the known fields are dstIPs, srcIPs
+                        rule: 'size(dyn(self)) == (has(self.dstIPs) ? 1 : 0) + (has(self.srcIPs) ? 1 : 0)'
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                  x-kubernetes-validations:
+                  - message: has an unknown field; the known fields are action, match
+                    rule: 'size(dyn(self)) == (has(self.action) ? 1 : 0) + (has(self.match) ? 1 : 0)'
                 maxItems: 32768
                 type: array
               nodeNetwork:
@@ -372,6 +402,10 @@ spec:
                     description: OVN routes only to overlay subnets.
                     type: boolean
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are overlayOnlyRouting
+                  rule: 'size(dyn(self)) == (has(self.overlayOnlyRouting) ? 1 : 0)'
               u2oInterconnection:
                 description: Route between this underlay subnet and the overlay.
                 type: boolean
@@ -391,6 +425,10 @@ spec:
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: has an unknown field; the known fields are acls, allocation, allowEWTraffic, allowSubnets, cidrBlock, default, dhcpV4Options, dhcpV6Options, disableGatewayCheck, disableInterConnection, enableDHCP, enableEcmp, enableExternalLBAddress, enableIPv6RA, enableLb, enableMulticastSnoop, excludeIps, externalEgressGateway, gateway, gatewayNode, gatewayNodeSelectors, gatewayType, ipv6RAConfigs, loadBalancer, logicalGateway, mtu, namespaceSelectors, namespaces, natOutgoing, natOutgoingPolicyRules, nodeNetwork, policyRoutingPriority, policyRoutingTableID, private, protocol, provider, routeTable, u2oFeatures, u2oInterconnection, u2oInterconnectionIP, vips, vlan, vpc
+              optionalOldSelf: true
+              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.acls) ? 1 : 0) + (has(spec.allocation) ? 1 : 0) + (has(spec.allowEWTraffic) ? 1 : 0) + (has(spec.allowSubnets) ? 1 : 0) + (has(spec.cidrBlock) ? 1 : 0) + (has(spec.default) ? 1 : 0) + (has(spec.dhcpV4Options) ? 1 : 0) + (has(spec.dhcpV6Options) ? 1 : 0) + (has(spec.disableGatewayCheck) ? 1 : 0) + (has(spec.disableInterConnection) ? 1 : 0) + (has(spec.enableDHCP) ? 1 : 0) + (has(spec.enableEcmp) ? 1 : 0) + (has(spec.enableExternalLBAddress) ? 1 : 0) + (has(spec.enableIPv6RA) ? 1 : 0) + (has(spec.enableLb) ? 1 : 0) + (has(spec.enableMulticastSnoop) ? 1 : 0) + (has(spec.excludeIps) ? 1 : 0) + (has(spec.externalEgressGateway) ? 1 : 0) + (has(spec.gateway) ? 1 : 0) + (has(spec.gatewayNode) ? 1 : 0) + (has(spec.gatewayNodeSelectors) ? 1 : 0) + (has(spec.gatewayType) ? 1 : 0) + (has(spec.ipv6RAConfigs) ? 1 : 0) + (has(spec.loadBalancer) ? 1 : 0) + (has(spec.logicalGateway) ? 1 : 0) + (has(spec.mtu) ? 1 : 0) + (has(spec.namespaceSelectors) ? 1 : 0) + (has(spec.namespaces) ? 1 : 0) + (has(spec.natOutgoing) ? 1 : 0) + (has(spec.natOutgoingPolicyRules) ? 1 : 0) + (has(spec.nodeNetwork) ? 1 : 0) + (has(spec.policyRoutingPriority) ? 1 : 0) + (has(spec.policyRoutingTableID) ? 1 : 0) + (has(spec.private) ? 1 : 0) + (has(spec.protocol) ? 1 : 0) + (has(spec.provider) ? 1 : 0) + (has(spec.routeTable) ? 1 : 0) + (has(spec.u2oFeatures) ? 1 : 0) + (has(spec.u2oInterconnection) ? 1 : 0) + (has(spec.u2oInterconnectionIP) ? 1 : 0) + (has(spec.vips) ? 1 : 0) + (has(spec.vlan) ? 1 : 0) + (has(spec.vpc) ? 1 : 0))).isSorted()'
           status:
             properties:
               acceptedSpec:

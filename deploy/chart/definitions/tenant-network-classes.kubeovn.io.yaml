@@ -52,7 +52,7 @@ spec:
                 maxItems: 64
                 type: array
               exclusiveCIDRs:
-                description: Nothing else uses those ranges, so the default VPC rejects connections to them.
+                description: The default VPC rejects connections to all of those ranges, and not only to the networks in them.
                 type: boolean
               externalBandwidth:
                 description: Limits each network's external traffic.
@@ -74,6 +74,13 @@ spec:
                 x-kubernetes-validations:
                 - message: has an unknown field; the known fields are egress, ingress
                   rule: 'size(dyn(self)) == (has(self.egress) ? 1 : 0) + (has(self.ingress) ? 1 : 0)'
+              externalNameDomains:
+                description: The outside domains, with their subdomains, to which the namespaces' ExternalName Services may lead.
+                items:
+                  maxLength: 254
+                  type: string
+                maxItems: 64
+                type: array
               externalSubnet:
                 description: The Subnet of the external network.
                 type: string
@@ -145,7 +152,7 @@ spec:
                     minimum: 8
                     type: integer
                   blockedCIDRs:
-                    description: Further destinations that natOutgoing does not reach, such as your internal networks.
+                    description: Destinations that natOutgoing does not reach, even if they are public or in privateCIDRs.
                     items:
                       type: string
                     maxItems: 64
@@ -184,7 +191,7 @@ spec:
                     description: The DNS server that all routed classes share.
                     properties:
                       outsideNames:
-                        description: Whether it resolves names outside the cluster for this class; true by default.
+                        description: Whether it resolves names outside the cluster for this class; as natOutgoing by default.
                         type: boolean
                       replicas:
                         description: The number of its pods; 2 by default. The largest number of any class applies.
@@ -204,8 +211,14 @@ spec:
                     maxItems: 64
                     type: array
                   natOutgoing:
-                    description: Lets pods open connections to hosts outside the cluster, with the address of their node.
+                    description: Lets pods open connections to public addresses, with the address of their node.
                     type: boolean
+                  privateCIDRs:
+                    description: The private ranges, networks of nodes and connected clusters that natOutgoing reaches too.
+                    items:
+                      type: string
+                    maxItems: 64
+                    type: array
                   sharedServices:
                     description: The Services of the default network that pods may reach, each as NAMESPACE/NAME, such as default/kubernetes.
                     items:
@@ -217,8 +230,8 @@ spec:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
-                - message: has an unknown field; the known fields are blockSize, blockedCIDRs, cidrs, clients, dns, externalClients, natOutgoing, sharedServices
-                  rule: 'size(dyn(self)) == (has(self.blockSize) ? 1 : 0) + (has(self.blockedCIDRs) ? 1 : 0) + (has(self.cidrs) ? 1 : 0) + (has(self.clients) ? 1 : 0) + (has(self.dns) ? 1 : 0) + (has(self.externalClients) ? 1 : 0) + (has(self.natOutgoing) ? 1 : 0) + (has(self.sharedServices) ? 1 : 0)'
+                - message: has an unknown field; the known fields are blockSize, blockedCIDRs, cidrs, clients, dns, externalClients, natOutgoing, privateCIDRs, sharedServices
+                  rule: 'size(dyn(self)) == (has(self.blockSize) ? 1 : 0) + (has(self.blockedCIDRs) ? 1 : 0) + (has(self.cidrs) ? 1 : 0) + (has(self.clients) ? 1 : 0) + (has(self.dns) ? 1 : 0) + (has(self.externalClients) ? 1 : 0) + (has(self.natOutgoing) ? 1 : 0) + (has(self.privateCIDRs) ? 1 : 0) + (has(self.sharedServices) ? 1 : 0)'
               serverSocket:
                 description: The daemon's socket, if the chart's hostPaths.ovsRun is not the default.
                 type: string
@@ -226,7 +239,7 @@ spec:
                 description: Connects each primary network to Services and clients of the default VPC.
                 properties:
                   blockedCIDRs:
-                    description: Further destinations that natOutgoing does not reach, such as your internal networks.
+                    description: Destinations that natOutgoing does not reach, even if they are public or in privateCIDRs.
                     items:
                       type: string
                     maxItems: 64
@@ -235,22 +248,22 @@ spec:
                     description: The DNS server. A Vpc has one if this is set, even to {}. A TenantNetwork has one unless its dns is false.
                     properties:
                       addresses:
-                        description: The nameservers in the pods' resolv.conf; the ClusterIPs of kube-system/kube-dns by default.
+                        description: The nameservers in the pods' resolv.conf; those of the cluster's DNS and its node-local cache by default.
                         items:
                           type: string
                         maxItems: 4
                         type: array
                       clusterDomain:
-                        description: The cluster's domain; cluster.local by default.
+                        description: 'Not needed: the server detects the cluster''s domain.'
                         type: string
                       image:
-                        description: The image of CoreDNS; that of the Deployment kube-system/coredns by default.
+                        description: 'Not needed: the server runs from Weir''s image.'
                         type: string
                       outsideNames:
-                        description: Whether it resolves names outside the cluster; true by default.
+                        description: Whether it resolves names outside the cluster; by default, if the network has a way out.
                         type: boolean
                       replicas:
-                        description: The number of its pods; 1 by default.
+                        description: The number of its pods; 2 by default.
                         format: int32
                         maximum: 16
                         minimum: 1
@@ -284,7 +297,7 @@ spec:
                     - message: has an unknown field; the known fields are cidrs, hostNetwork, namespaces
                       rule: 'size(dyn(self)) == (has(self.cidrs) ? 1 : 0) + (has(self.hostNetwork) ? 1 : 0) + (has(self.namespaces) ? 1 : 0)'
                   natOutgoing:
-                    description: Lets pods open connections to hosts outside the cluster, with the address of the link's node.
+                    description: Lets pods open connections to public addresses, with the address of the link's node.
                     type: boolean
                   nodeSelector:
                     description: The nodes that may carry the link's traffic. The default prefers those without OVN's databases.
@@ -318,6 +331,12 @@ spec:
                     x-kubernetes-validations:
                     - message: has an unknown field; the known fields are matchExpressions, matchLabels
                       rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                  privateCIDRs:
+                    description: The private ranges, networks of nodes and connected clusters that natOutgoing reaches too.
+                    items:
+                      type: string
+                    maxItems: 64
+                    type: array
                   sharedServices:
                     description: The Services of the default VPC that pods may reach, each as NAMESPACE/NAME, such as default/kubernetes.
                     items:
@@ -327,15 +346,21 @@ spec:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
-                - message: has an unknown field; the known fields are blockedCIDRs, dns, exportTo, natOutgoing, nodeSelector, sharedServices
-                  rule: 'size(dyn(self)) == (has(self.blockedCIDRs) ? 1 : 0) + (has(self.dns) ? 1 : 0) + (has(self.exportTo) ? 1 : 0) + (has(self.natOutgoing) ? 1 : 0) + (has(self.nodeSelector) ? 1 : 0) + (has(self.sharedServices) ? 1 : 0)'
+                - message: has an unknown field; the known fields are blockedCIDRs, dns, exportTo, natOutgoing, nodeSelector, privateCIDRs, sharedServices
+                  rule: 'size(dyn(self)) == (has(self.blockedCIDRs) ? 1 : 0) + (has(self.dns) ? 1 : 0) + (has(self.exportTo) ? 1 : 0) + (has(self.natOutgoing) ? 1 : 0) + (has(self.nodeSelector) ? 1 : 0) + (has(self.privateCIDRs) ? 1 : 0) + (has(self.sharedServices) ? 1 : 0)'
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
             - message: allowedCIDRs needs at least one CIDR, unless the class is routed
               rule: has(self.routed) || has(self.allowedCIDRs) && size(self.allowedCIDRs) > 0
-            - message: has an unknown field; the known fields are allowDefaultNetwork, allowedCIDRs, exclusiveCIDRs, externalBandwidth, externalSubnet, namespaceSelector, quota, routed, serverSocket, serviceLink
-              rule: 'size(dyn(self)) == (has(self.allowDefaultNetwork) ? 1 : 0) + (has(self.allowedCIDRs) ? 1 : 0) + (has(self.exclusiveCIDRs) ? 1 : 0) + (has(self.externalBandwidth) ? 1 : 0) + (has(self.externalSubnet) ? 1 : 0) + (has(self.namespaceSelector) ? 1 : 0) + (has(self.quota) ? 1 : 0) + (has(self.routed) ? 1 : 0) + (has(self.serverSocket) ? 1 : 0) + (has(self.serviceLink) ? 1 : 0)'
+            - message: externalBandwidth does not limit the pods of a routed class; remove it, and limit each pod's rate instead
+              optionalOldSelf: true
+              rule: '!(self.?routed.hasValue() && (self.?externalBandwidth.?ingress.hasValue() || self.?externalBandwidth.?egress.hasValue())) || oldSelf.?routed.hasValue() && (oldSelf.?externalBandwidth.?ingress.hasValue() || oldSelf.?externalBandwidth.?egress.hasValue())'
+            - message: serviceLink has no effect on the pods of a routed class; use the fields of routed instead
+              optionalOldSelf: true
+              rule: '!(self.?routed.hasValue() && self.?serviceLink.hasValue() && size(self.?allowedCIDRs.orValue([])) == 0) || oldSelf.?routed.hasValue() && oldSelf.?serviceLink.hasValue() && size(oldSelf.?allowedCIDRs.orValue([])) == 0'
+            - message: has an unknown field; the known fields are allowDefaultNetwork, allowedCIDRs, exclusiveCIDRs, externalBandwidth, externalNameDomains, externalSubnet, namespaceSelector, quota, routed, serverSocket, serviceLink
+              rule: 'size(dyn(self)) == (has(self.allowDefaultNetwork) ? 1 : 0) + (has(self.allowedCIDRs) ? 1 : 0) + (has(self.exclusiveCIDRs) ? 1 : 0) + (has(self.externalBandwidth) ? 1 : 0) + (has(self.externalNameDomains) ? 1 : 0) + (has(self.externalSubnet) ? 1 : 0) + (has(self.namespaceSelector) ? 1 : 0) + (has(self.quota) ? 1 : 0) + (has(self.routed) ? 1 : 0) + (has(self.serverSocket) ? 1 : 0) + (has(self.serviceLink) ? 1 : 0)'
           status:
             properties:
               conditions:

@@ -121,6 +121,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: set
             type: object
+            x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
             - message: set either cidr or join
               rule: has(self.cidr) != has(self.join)
@@ -128,6 +129,9 @@ spec:
               rule: has(self.cidr) == has(oldSelf.cidr)
             - message: with join, only role and exportedServices can be set; the network's owner decides the rest
               rule: has(self.cidr) || !(has(self.dns) || has(self.external) || has(self.natOutgoing) || has(self.sharedWith) || has(self.peers))
+            - message: has an unknown field; the known fields are cidr, dns, exportedServices, external, join, natOutgoing, peers, role, sharedWith
+              optionalOldSelf: true
+              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.cidr) ? 1 : 0) + (has(spec.dns) ? 1 : 0) + (has(spec.exportedServices) ? 1 : 0) + (has(spec.external) ? 1 : 0) + (has(spec.join) ? 1 : 0) + (has(spec.natOutgoing) ? 1 : 0) + (has(spec.peers) ? 1 : 0) + (has(spec.role) ? 1 : 0) + (has(spec.sharedWith) ? 1 : 0))).isSorted()'
           status:
             properties:
               cidr:

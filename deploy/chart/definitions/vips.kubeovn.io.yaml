@@ -69,6 +69,10 @@ spec:
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: has an unknown field; the known fields are attachSubnets, macAddress, namespace, selector, subnet, type, v4ip, v6ip
+              optionalOldSelf: true
+              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.attachSubnets) ? 1 : 0) + (has(spec.macAddress) ? 1 : 0) + (has(spec.__namespace__) ? 1 : 0) + (has(spec.selector) ? 1 : 0) + (has(spec.subnet) ? 1 : 0) + (has(spec.type) ? 1 : 0) + (has(spec.v4ip) ? 1 : 0) + (has(spec.v6ip) ? 1 : 0))).isSorted()'
           status:
             properties:
               conditions:

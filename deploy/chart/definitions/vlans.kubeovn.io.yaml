@@ -48,6 +48,10 @@ spec:
             - provider
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: has an unknown field; the known fields are id, provider, providerInterfaceName, vlanId
+              optionalOldSelf: true
+              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.id) ? 1 : 0) + (has(spec.provider) ? 1 : 0) + (has(spec.providerInterfaceName) ? 1 : 0) + (has(spec.vlanId) ? 1 : 0))).isSorted()'
           status:
             properties:
               conditions:

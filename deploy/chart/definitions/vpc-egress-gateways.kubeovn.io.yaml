@@ -72,6 +72,10 @@ spec:
                     - message: must be a rate such as 100, 100M or 1.5Gi
                       rule: type(self) == int || self.matches(r'^\s*(([0-9]+|([0-9]+(\.[0-9]+)?|\.[0-9]+)(M|Mi|G|Gi)))[\s,]*$')
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are egress, ingress
+                  rule: 'size(dyn(self)) == (has(self.egress) ? 1 : 0) + (has(self.ingress) ? 1 : 0)'
               bfd:
                 description: BFD between the replicas, so that one takes over without the controller.
                 properties:
@@ -160,6 +164,10 @@ spec:
                         - key
                         - operator
                         type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                        x-kubernetes-validations:
+                        - message: has an unknown field; the known fields are key, operator, values
+                          rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
                       type: array
                     matchFields:
                       items:
@@ -176,12 +184,21 @@ spec:
                         - key
                         - operator
                         type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                        x-kubernetes-validations:
+                        - message: has an unknown field; the known fields are key, operator, values
+                          rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
                       type: array
                     matchLabels:
                       additionalProperties:
                         type: string
                       type: object
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                  x-kubernetes-validations:
+                  - message: has an unknown field; the known fields are matchExpressions, matchFields, matchLabels
+                    rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchFields) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                maxItems: 32768
                 type: array
               observability:
                 description: Metrics and a log of connections, from a second container.
@@ -217,7 +234,15 @@ spec:
                                 minimum: 1
                                 type: integer
                             type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                            x-kubernetes-validations:
+                            - message: has an unknown field; the known fields are burst, recordsPerSecond
+                              rule: 'size(dyn(self)) == (has(self.burst) ? 1 : 0) + (has(self.recordsPerSecond) ? 1 : 0)'
                         type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                        x-kubernetes-validations:
+                        - message: has an unknown field; the known fields are enabled, events, filters, rateLimit
+                          rule: 'size(dyn(self)) == (has(self.enabled) ? 1 : 0) + (has(dyn(self).events) ? 1 : 0) + (has(dyn(self).filters) ? 1 : 0) + (has(self.rateLimit) ? 1 : 0)'
                       metrics:
                         description: Their counters.
                         properties:
@@ -225,7 +250,15 @@ spec:
                             description: Serve them.
                             type: boolean
                         type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                        x-kubernetes-validations:
+                        - message: has an unknown field; the known fields are enabled
+                          rule: 'size(dyn(self)) == (has(self.enabled) ? 1 : 0)'
                     type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - message: has an unknown field; the known fields are log, metrics
+                      rule: 'size(dyn(self)) == (has(self.log) ? 1 : 0) + (has(self.metrics) ? 1 : 0)'
                   interfaceMetrics:
                     description: The counters of the pods' interfaces.
                     properties:
@@ -233,6 +266,10 @@ spec:
                         description: Serve them.
                         type: boolean
                     type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - message: has an unknown field; the known fields are enabled
+                      rule: 'size(dyn(self)) == (has(self.enabled) ? 1 : 0)'
                   resources:
                     description: As in a container.
                     type: object
@@ -251,7 +288,15 @@ spec:
                         description: Ignored.
                         type: object
                     type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - message: has an unknown field; the known fields are annotations, labels
+                      rule: 'size(dyn(self)) == (has(self.annotations) ? 1 : 0) + (has(self.labels) ? 1 : 0)'
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are conntrack, interfaceMetrics, resources, serviceMonitor
+                  rule: 'size(dyn(self)) == (has(self.conntrack) ? 1 : 0) + (has(self.interfaceMetrics) ? 1 : 0) + (has(self.resources) ? 1 : 0) + (has(self.serviceMonitor) ? 1 : 0)'
               podAntiAffinity:
                 default: Required
                 description: Whether different nodes for the replicas are Required or Preferred.
@@ -281,9 +326,13 @@ spec:
                       type: array
                       x-kubernetes-list-type: set
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
                   x-kubernetes-validations:
                   - message: A policy needs ipBlocks or subnets.
                     rule: size(self.ipBlocks) != 0 || size(self.subnets) != 0
+                  - message: has an unknown field; the known fields are ipBlocks, snat, subnets
+                    rule: 'size(dyn(self)) == (has(self.ipBlocks) ? 1 : 0) + (has(self.snat) ? 1 : 0) + (has(self.subnets) ? 1 : 0)'
+                maxItems: 32768
                 type: array
               prefix:
                 description: Prefix of the workload's name.
@@ -327,15 +376,22 @@ spec:
                             - key
                             - operator
                             type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                            x-kubernetes-validations:
+                            - message: has an unknown field; the known fields are key, operator, values
+                              rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
                           type: array
                         matchLabels:
                           additionalProperties:
                             type: string
                           type: object
                       type: object
+                      x-kubernetes-preserve-unknown-fields: true
                       x-kubernetes-validations:
                       - message: A namespaceSelector needs matchLabels or matchExpressions.
                         rule: size(self.matchLabels) != 0 || size(self.matchExpressions) != 0
+                      - message: has an unknown field; the known fields are matchExpressions, matchLabels
+                        rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
                     podSelector:
                       description: Pods in them.
                       properties:
@@ -354,15 +410,22 @@ spec:
                             - key
                             - operator
                             type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                            x-kubernetes-validations:
+                            - message: has an unknown field; the known fields are key, operator, values
+                              rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
                           type: array
                         matchLabels:
                           additionalProperties:
                             type: string
                           type: object
                       type: object
+                      x-kubernetes-preserve-unknown-fields: true
                       x-kubernetes-validations:
                       - message: A podSelector needs matchLabels or matchExpressions.
                         rule: size(self.matchLabels) != 0 || size(self.matchExpressions) != 0
+                      - message: has an unknown field; the known fields are matchExpressions, matchLabels
+                        rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
                   type: object
                   x-kubernetes-preserve-unknown-fields: true
                   x-kubernetes-validations:
@@ -386,6 +449,11 @@ spec:
                     value:
                       type: string
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                  x-kubernetes-validations:
+                  - message: has an unknown field; the known fields are effect, key, operator, tolerationSeconds, value
+                    rule: 'size(dyn(self)) == (has(self.effect) ? 1 : 0) + (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.tolerationSeconds) ? 1 : 0) + (has(self.value) ? 1 : 0)'
+                maxItems: 32768
                 type: array
               trafficPolicy:
                 default: Cluster
@@ -409,6 +477,9 @@ spec:
               rule: '!has(self.externalIPs) || size(self.externalIPs) == 0 || size(self.externalIPs) >= self.replicas'
             - message: A gateway needs at least one policy or selector.
               rule: size(self.policies) != 0 || size(self.selectors) != 0
+            - message: has an unknown field; the known fields are bandwidth, bfd, bgpConf, evpnConf, externalIPPool, externalIPs, externalNetworkMode, externalSubnet, image, internalIPPool, internalIPs, internalSubnet, nodeSelector, observability, podAntiAffinity, policies, prefix, replicas, resources, selectors, tolerations, trafficPolicy, vpc
+              optionalOldSelf: true
+              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.bandwidth) ? 1 : 0) + (has(spec.bfd) ? 1 : 0) + (has(spec.bgpConf) ? 1 : 0) + (has(spec.evpnConf) ? 1 : 0) + (has(spec.externalIPPool) ? 1 : 0) + (has(spec.externalIPs) ? 1 : 0) + (has(spec.externalNetworkMode) ? 1 : 0) + (has(spec.externalSubnet) ? 1 : 0) + (has(spec.image) ? 1 : 0) + (has(spec.internalIPPool) ? 1 : 0) + (has(spec.internalIPs) ? 1 : 0) + (has(spec.internalSubnet) ? 1 : 0) + (has(spec.nodeSelector) ? 1 : 0) + (has(spec.observability) ? 1 : 0) + (has(spec.podAntiAffinity) ? 1 : 0) + (has(spec.policies) ? 1 : 0) + (has(spec.prefix) ? 1 : 0) + (has(spec.replicas) ? 1 : 0) + (has(spec.resources) ? 1 : 0) + (has(spec.selectors) ? 1 : 0) + (has(spec.tolerations) ? 1 : 0) + (has(spec.trafficPolicy) ? 1 : 0) + (has(spec.vpc) ? 1 : 0))).isSorted()'
           status:
             properties:
               conditions:

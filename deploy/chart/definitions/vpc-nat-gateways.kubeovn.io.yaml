@@ -139,6 +139,10 @@ spec:
                     description: An IPv4 address of the pod by default.
                     type: string
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
+                x-kubernetes-validations:
+                - message: has an unknown field; the known fields are asn, enableGracefulRestart, enabled, extraArgs, holdTime, neighbors, password, remoteAsn, routerId
+                  rule: 'size(dyn(self)) == (has(self.asn) ? 1 : 0) + (has(self.enableGracefulRestart) ? 1 : 0) + (has(self.enabled) ? 1 : 0) + (has(self.extraArgs) ? 1 : 0) + (has(self.holdTime) ? 1 : 0) + (has(self.neighbors) ? 1 : 0) + (has(self.password) ? 1 : 0) + (has(self.remoteAsn) ? 1 : 0) + (has(self.routerId) ? 1 : 0)'
               externalSubnets:
                 description: Subnets on external networks, at most 8. The first has the default route.
                 items:
@@ -203,6 +207,11 @@ spec:
                       description: Address, or the word gateway.
                       type: string
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                  x-kubernetes-validations:
+                  - message: has an unknown field; the known fields are cidr, nextHopIP
+                    rule: 'size(dyn(self)) == (has(self.cidr) ? 1 : 0) + (has(self.nextHopIP) ? 1 : 0)'
+                maxItems: 32768
                 type: array
               selector:
                 description: key:value pairs that select nodes.
@@ -228,12 +237,21 @@ spec:
                     value:
                       type: string
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                  x-kubernetes-validations:
+                  - message: has an unknown field; the known fields are effect, key, operator, tolerationSeconds, value
+                    rule: 'size(dyn(self)) == (has(self.effect) ? 1 : 0) + (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.tolerationSeconds) ? 1 : 0) + (has(self.value) ? 1 : 0)'
+                maxItems: 32768
                 type: array
               vpc:
                 description: VPC that it serves.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: has an unknown field; the known fields are affinity, annotations, bfd, bgpPasswordSecretRef, bgpSpeaker, externalSubnets, internalCIDRs, internalSubnets, lanIp, namespace, noDefaultEIP, qosPolicy, replicas, routeFilters, routes, selector, subnet, tolerations, vpc
+              optionalOldSelf: true
+              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.affinity) ? 1 : 0) + (has(spec.annotations) ? 1 : 0) + (has(spec.bfd) ? 1 : 0) + (has(spec.bgpPasswordSecretRef) ? 1 : 0) + (has(spec.bgpSpeaker) ? 1 : 0) + (has(spec.externalSubnets) ? 1 : 0) + (has(spec.internalCIDRs) ? 1 : 0) + (has(spec.internalSubnets) ? 1 : 0) + (has(spec.lanIp) ? 1 : 0) + (has(spec.__namespace__) ? 1 : 0) + (has(spec.noDefaultEIP) ? 1 : 0) + (has(spec.qosPolicy) ? 1 : 0) + (has(spec.replicas) ? 1 : 0) + (has(spec.routeFilters) ? 1 : 0) + (has(spec.routes) ? 1 : 0) + (has(spec.selector) ? 1 : 0) + (has(spec.subnet) ? 1 : 0) + (has(spec.tolerations) ? 1 : 0) + (has(spec.vpc) ? 1 : 0))).isSorted()'
           status:
             properties:
               affinity:

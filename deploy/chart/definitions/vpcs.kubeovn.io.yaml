@@ -49,7 +49,7 @@ spec:
                 description: Cluster-wide access settings. They have an effect only on the default VPC.
                 properties:
                   vpcNamespaces:
-                    description: 'What happens to a pod whose VPC does not list its namespace: enforce refuses it, warn reports it.'
+                    description: 'Has no effect: a Vpc''s namespaces is always enforced.'
                     maxLength: 24
                     type: string
                     x-kubernetes-validations:
@@ -61,7 +61,7 @@ spec:
                 - message: has an unknown field; the known fields are vpcNamespaces
                   rule: 'size(dyn(self)) == (has(self.vpcNamespaces) ? 1 : 0)'
               bfdPort:
-                description: Kube-OVN's router port for BFD. A gateway's bfd works without it.
+                description: Kube-OVN's router port for BFD, which cannot be newly enabled. A gateway's bfd works without it.
                 properties:
                   enabled:
                     default: false
@@ -88,16 +88,27 @@ spec:
                           - key
                           - operator
                           type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                          x-kubernetes-validations:
+                          - message: has an unknown field; the known fields are key, operator, values
+                            rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
                         type: array
                       matchLabels:
                         additionalProperties:
                           type: string
                         type: object
                     type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - message: has an unknown field; the known fields are matchExpressions, matchLabels
+                      rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: An enabled BFD port needs an ip.
                   rule: self.enabled == false || (has(self.ip) && self.ip != '')
+                - message: has an unknown field; the known fields are enabled, ip, nodeSelector
+                  rule: 'size(dyn(self)) == (has(self.enabled) ? 1 : 0) + (has(self.ip) ? 1 : 0) + (has(self.nodeSelector) ? 1 : 0)'
               defaultSubnet:
                 description: Subnet annotated first on the VPC's namespaces.
                 type: string
@@ -162,12 +173,17 @@ spec:
                       minimum: 0
                       type: integer
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                  x-kubernetes-validations:
+                  - message: has an unknown field; the known fields are action, match, nextHopIP, priority
+                    rule: 'size(dyn(self)) == (has(self.action) ? 1 : 0) + (has(self.match) ? 1 : 0) + (has(self.nextHopIP) ? 1 : 0) + (has(self.priority) ? 1 : 0)'
+                maxItems: 32768
                 type: array
               serviceLink:
                 description: Connects a custom VPC to Services and clients of the default VPC.
                 properties:
                   blockedCIDRs:
-                    description: Further destinations that natOutgoing does not reach, such as your internal networks.
+                    description: Destinations that natOutgoing does not reach, even if they are public or in privateCIDRs.
                     items:
                       type: string
                     maxItems: 64
@@ -176,22 +192,22 @@ spec:
                     description: The DNS server. A Vpc has one if this is set, even to {}. A TenantNetwork has one unless its dns is false.
                     properties:
                       addresses:
-                        description: The nameservers in the pods' resolv.conf; the ClusterIPs of kube-system/kube-dns by default.
+                        description: The nameservers in the pods' resolv.conf; those of the cluster's DNS and its node-local cache by default.
                         items:
                           type: string
                         maxItems: 4
                         type: array
                       clusterDomain:
-                        description: The cluster's domain; cluster.local by default.
+                        description: 'Not needed: the server detects the cluster''s domain.'
                         type: string
                       image:
-                        description: The image of CoreDNS; that of the Deployment kube-system/coredns by default.
+                        description: 'Not needed: the server runs from Weir''s image.'
                         type: string
                       outsideNames:
-                        description: Whether it resolves names outside the cluster; true by default.
+                        description: Whether it resolves names outside the cluster; by default, if the network has a way out.
                         type: boolean
                       replicas:
-                        description: The number of its pods; 1 by default.
+                        description: The number of its pods; 2 by default.
                         format: int32
                         maximum: 16
                         minimum: 1
@@ -225,7 +241,7 @@ spec:
                     - message: has an unknown field; the known fields are cidrs, hostNetwork, namespaces
                       rule: 'size(dyn(self)) == (has(self.cidrs) ? 1 : 0) + (has(self.hostNetwork) ? 1 : 0) + (has(self.namespaces) ? 1 : 0)'
                   natOutgoing:
-                    description: Lets pods open connections to hosts outside the cluster, with the address of the link's node.
+                    description: Lets pods open connections to public addresses, with the address of the link's node.
                     type: boolean
                   nodeSelector:
                     description: The nodes that may carry the link's traffic. The default prefers those without OVN's databases.
@@ -259,6 +275,12 @@ spec:
                     x-kubernetes-validations:
                     - message: has an unknown field; the known fields are matchExpressions, matchLabels
                       rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                  privateCIDRs:
+                    description: The private ranges, networks of nodes and connected clusters that natOutgoing reaches too.
+                    items:
+                      type: string
+                    maxItems: 64
+                    type: array
                   sharedServices:
                     description: The Services of the default VPC that pods may reach, each as NAMESPACE/NAME, such as default/kubernetes.
                     items:
@@ -268,8 +290,8 @@ spec:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
-                - message: has an unknown field; the known fields are blockedCIDRs, dns, exportTo, natOutgoing, nodeSelector, sharedServices
-                  rule: 'size(dyn(self)) == (has(self.blockedCIDRs) ? 1 : 0) + (has(self.dns) ? 1 : 0) + (has(self.exportTo) ? 1 : 0) + (has(self.natOutgoing) ? 1 : 0) + (has(self.nodeSelector) ? 1 : 0) + (has(self.sharedServices) ? 1 : 0)'
+                - message: has an unknown field; the known fields are blockedCIDRs, dns, exportTo, natOutgoing, nodeSelector, privateCIDRs, sharedServices
+                  rule: 'size(dyn(self)) == (has(self.blockedCIDRs) ? 1 : 0) + (has(self.dns) ? 1 : 0) + (has(self.exportTo) ? 1 : 0) + (has(self.natOutgoing) ? 1 : 0) + (has(self.nodeSelector) ? 1 : 0) + (has(self.privateCIDRs) ? 1 : 0) + (has(self.sharedServices) ? 1 : 0)'
               staticRoutes:
                 description: Routes of the VPC's router.
                 items:
@@ -293,6 +315,11 @@ spec:
                       description: Route table; the main one by default.
                       type: string
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                  x-kubernetes-validations:
+                  - message: has an unknown field; the known fields are bfdId, cidr, ecmpMode, nextHopIP, policy, routeTable
+                    rule: 'size(dyn(self)) == (has(self.bfdId) ? 1 : 0) + (has(self.cidr) ? 1 : 0) + (has(self.ecmpMode) ? 1 : 0) + (has(self.nextHopIP) ? 1 : 0) + (has(self.policy) ? 1 : 0) + (has(self.routeTable) ? 1 : 0)'
+                maxItems: 32768
                 type: array
               vpcPeerings:
                 description: Connections to other VPCs, which must list this one too.
@@ -305,9 +332,21 @@ spec:
                       description: The other VPC.
                       type: string
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                  x-kubernetes-validations:
+                  - message: has an unknown field; the known fields are localConnectIP, remoteVpc
+                    rule: 'size(dyn(self)) == (has(self.localConnectIP) ? 1 : 0) + (has(self.remoteVpc) ? 1 : 0)'
+                maxItems: 32768
                 type: array
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: bfdPort has no effect, since OVN runs no session on that port; remove it, and set bfd on the gateway
+              optionalOldSelf: true
+              rule: '!(self.?bfdPort.?enabled.orValue(false)) || oldSelf.?bfdPort.?enabled.orValue(false)'
+            - message: has an unknown field; the known fields are access, bfdPort, defaultSubnet, enableBfd, enableExternal, exportedServices, externalBandwidth, extraExternalSubnets, namespaces, policyRoutes, serviceLink, staticRoutes, vpcPeerings
+              optionalOldSelf: true
+              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.access) ? 1 : 0) + (has(spec.bfdPort) ? 1 : 0) + (has(spec.defaultSubnet) ? 1 : 0) + (has(spec.enableBfd) ? 1 : 0) + (has(spec.enableExternal) ? 1 : 0) + (has(spec.exportedServices) ? 1 : 0) + (has(spec.externalBandwidth) ? 1 : 0) + (has(spec.extraExternalSubnets) ? 1 : 0) + (has(spec.namespaces) ? 1 : 0) + (has(spec.policyRoutes) ? 1 : 0) + (has(spec.serviceLink) ? 1 : 0) + (has(spec.staticRoutes) ? 1 : 0) + (has(spec.vpcPeerings) ? 1 : 0))).isSorted()'
           status:
             properties:
               acceptedSpec:

@@ -44,7 +44,6 @@ const SYMBOLS: &[(Type, &str)] = &[
     (Boolean, "ip6.mcast ip6.mcast_rsvd ip6.mcast_all_nodes ip6.mcast_all_rtrs"),
     (Boolean, "ip6.mcast_sol_node ip6.mcast_flood"),
     (Nominal(8), "ip.proto ip.ttl"),
-    (Nominal(6), "ip.dscp"),
     (Nominal(2), "ip.ecn"),
     (Ordinal(2), "ip.frag"),
     (Boolean, "ip.is_frag ip.later_frag ip.first_frag"),
@@ -99,6 +98,8 @@ pub(super) fn find(name: &str) -> Result<Type> {
     BY_NAME.get(name).copied().ok_or_else(|| {
         if ACTION_ONLY.contains(&name) {
             error!("{name} can be set by an action but not matched")
+        } else if name == "ip.dscp" {
+            error!("OVN 26.03 ignores a comparison of {name}, so the match would cover every DSCP; remove it")
         } else if name.eq_ignore_ascii_case("not") {
             error!("use ! instead of {name}")
         } else if let Some(known) = closest(name, symbol_names()) {

@@ -147,6 +147,7 @@ fn tests_of_the_invalid_state_are_found() {
 #[test]
 fn text_that_ovn_parses_but_cannot_use_is_refused() {
     assert!(message("icmp4.frag_mtu == 1400").contains("not matched"));
+    assert!(message("ip4 && ip.dscp == 46").contains("would cover every DSCP"));
     assert!(message("ip4 /* \0 */").contains("NUL"));
 }
 

@@ -22,6 +22,17 @@ EvpnConf | {vni: 1, access: {vpc: [red]}} | known fields are vpcs
 VpcEgressGateway | {externalSubnet: a, selectors: [{namespaceselector: {matchLabels: {a: b}}}]} | unknown field
 VpcNatGateway | {bfd: {enable: true}} | unknown field
 SecurityGroup | {ingressRules: [{localAdress: 10.0.0.1}]} | unknown field
+Subnet | {cidrBlock: 10.199.7.0/24, privat: true} | unknown field
+Subnet | {cidrBlock: 10.199.7.0/24, namespaceSelectors: [{team: a}]} | known fields are matchExpressions, matchLabels
+Subnet | {cidrBlock: 10.199.7.0/24, acls: [{direction: to-lport, action: drop, priority: 1, match: ip.dscp == 4}]} | every DSCP
+Vpc | {namespace: [a]} | unknown field
+Vpc | {staticRoutes: [{cidr: 10.0.0.0/8, nextHop: 10.1.0.1}]} | spec.staticRoutes[0]
+Vpc | {bfdPort: {enabled: true, ip: 10.255.255.255}} | bfdPort has no effect
+Vip | {subnet: ovn-default, namespaces: a} | unknown field
+TenantNetwork | {cidr: 10.1.0.0/24, natoutgoing: true} | unknown field
+TenantNetworkClass | {routed: {cidrs: [10.198.0.0/16]}, externalBandwidth: {egress: 1}} | does not limit
+TenantNetworkClass | {routed: {cidrs: [10.198.0.0/16]}, serviceLink: {natOutgoing: true}} | has no effect
+VpcEgressGateway | {externalSubnet: a, policies: [{subnets: [a]}], observability: {conntrack: {log: {event: []}}}} | unknown field
 IPPool | {subnet: a, loadBalancer: {namespace: [a]}} | unknown field
 IPPool | {subnet: a, loadBalancer: {modes: [arp]}} | must be one of: layer2, bgp, router";
 
@@ -30,6 +41,9 @@ const ACCEPTED: &str = "\
 HostFirewall | {audit: null, close: [ssh], ingress: [{from: [' 10.0.0.1-10.0.0.9,'], ports: [{port: 53, protocol: udp}]}]}
 TenantNetworkClass | {allowedCIDRs: ['10.0.0.0/8, '], namespaceSelector: {matchExpressions: [{key: a, operator: exists}]}}
 BgpConf | {localASN: 1, peerASN: 2, neighbours: [192.0.2.1/32], holdTime: 30, routeFilters: {import: []}}
+Vpc | {namespaces: [a], bfdPort: {enabled: false}}
+Vip | {subnet: ovn-default, namespace: a}
+VpcEgressGateway | {externalSubnet: a, policies: [{subnets: [a]}], observability: {conntrack: {log: {events: [start]}}}}
 Subnet | {cidrBlock: '10.199.7.0/24,', acls: [{direction: To-Lport, action: DROP, priority: 1, match: ip}]}";
 
 fn dry_run(cluster: &Cluster, kind: &str, name: &str, spec: &str) -> Result<String> {

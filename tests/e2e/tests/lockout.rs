@@ -10,7 +10,6 @@ use e2e::load_balancer::expect_warning;
 use e2e::manifest::Manifest;
 use e2e::network::Made;
 use e2e::servers::{self, eventually};
-use e2e::settings::Values;
 use e2e::sockets::{Conversation, Host};
 use e2e::workload::Namespace;
 use e2e::{apply, cluster_test};
@@ -51,7 +50,7 @@ fn known_addresses_are_refused(cluster: &Cluster) -> Result<()> {
         let plan =
             ko(cluster, &format!("plan -f {}", file.path().display())).unwrap_or_else(|it| format!("{it:#}"));
         ensure!(plan.contains(&words), "{cidr}: {plan}");
-        let _subnet = Manifest::apply(cluster, &subnet(&cidr))?;
+        let _subnet = lab::api::unchecked(|| Manifest::apply(cluster, &subnet(&cidr)))?;
         eventually("the subnet's condition", || {
             let conditions =
                 cluster.kubectl(&["get", "subnet/typo", "-o", "jsonpath={.status.conditions}"])?;
@@ -68,7 +67,6 @@ fn known_addresses_are_refused(cluster: &Cluster) -> Result<()> {
 
 #[apply(cluster_test)]
 fn the_webhook_refuses_known_addresses(cluster: &Cluster) -> Result<()> {
-    let _values = Values::set(cluster, &["webhook.enabled=true"])?;
     typos(cluster).iter().try_for_each(|(cidr, words)| {
         eventually("the webhook's refusal", || {
             let error = Manifest::apply(cluster, &subnet(cidr)).err().context("it was admitted")?;
@@ -224,7 +222,7 @@ fn nodes_recover_from_changes_that_cut_a_hidden_path(cluster: &Cluster) -> Resul
     proxied.expect_route("203.0.112.8", "ovn0")?;
     expect_warning(cluster, "default", "n2", "Subnet typo contains 203.0.112.7, the API server")?;
     drop(existing);
-    let _subnet = Manifest::apply(cluster, &subnet(AROUND))?;
+    let _subnet = lab::api::unchecked(|| Manifest::apply(cluster, &subnet(AROUND)))?;
     expect_warning(cluster, "default", "typo", &format!("{BALANCER}, the API server"))?;
     an_outage_undoes_nothing(&proxied)
 }

@@ -4,7 +4,6 @@ use anyhow::{Result, ensure};
 use e2e::cluster::Cluster;
 use e2e::machines::KubeVirt;
 use e2e::servers::eventually;
-use e2e::settings::Values;
 use e2e::{apply, cluster_test};
 use lab::checks::example;
 use lab::run::{capture, capture_with_input};
@@ -129,7 +128,6 @@ fn false_warnings(output: &str, objects: &[Value], own_order: bool) -> Vec<Strin
 }
 
 fn in_every_order(cluster: &Cluster, files: &str) -> Result<()> {
-    let _webhook = Values::set(cluster, &["webhook.enabled=true"])?;
     let refused = read(cluster, "refused")?;
     eventually("the webhook to refuse", || {
         ensure!(kubectl(cluster, "apply --dry-run=server", &refused).is_err(), "it is allowed");

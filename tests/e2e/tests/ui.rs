@@ -24,7 +24,7 @@ fn the_page_in_a_browser(cluster: &Cluster) -> Result<()> {
     )?;
     made.object("Vlan", "vlans", "office", json!({"id": 120, "provider": "campus"}))?;
     made.object("Subnet", "subnets", "printers", json!({"cidrBlock": cidr(3), "vlan": "office"}))?;
-    made.object("Subnet", "subnets", "overlapping", json!({"cidrBlock": cidr(1)}))?;
+    lab::api::unchecked(|| made.object("Subnet", "subnets", "overlapping", json!({"cidrBlock": cidr(1)})))?;
     let namespace = Namespace::create(cluster, "store")?;
     servers::policy(&namespace, "db", json!({"policyTypes": ["Ingress"]}))?;
     let data = json!({"ovn.kubernetes.io/logical_switch": "data"});

@@ -4,6 +4,7 @@ use anyhow::{Result, ensure};
 use e2e::cluster::{Cluster, SYSTEM};
 use e2e::network::{Made, reaches, seen_as, shell_pod, view, views, wait_condition};
 use e2e::servers::{PORT, blocked, eventually, reachable, start};
+use e2e::settings::Values;
 use e2e::workload::Namespace;
 use e2e::{apply, cluster_test};
 use lab::checks::probe::Source;
@@ -30,6 +31,7 @@ fn restart(cluster: &Cluster) -> Result<()> {
 
 #[apply(cluster_test)]
 fn rejected_specs_and_copied_annotations_have_no_effect_across_restarts(cluster: &Cluster) -> Result<()> {
+    let _unchecked = Values::set(cluster, &["webhook.enabled=false"])?;
     let mut made = Made::new(cluster);
     made.subnet("edited", json!({ "cidrBlock": cidr(cluster, 160), "natOutgoing": true }))?;
     made.subnet("no-nat", json!({ "cidrBlock": cidr(cluster, 161) }))?;

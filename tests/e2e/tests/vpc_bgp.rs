@@ -73,9 +73,8 @@ fn edits_keep_the_pod_and_its_sessions(cluster: &Cluster) -> Result<()> {
     expect_warning(cluster, GATEWAYS, "red", "in no subnet of Vpc red: 10.99.0.0/16")?;
     edit(json!({"metadata": {"annotations": {crds::keys::BGP_EXPORT: "10.0.0.0/8"}}}))?;
     RED.expect_announced(cluster, &SUBNETS[..1])?;
-    edit(
-        json!({"metadata": {"annotations": {crds::keys::BGP_EXPORT: null}}, "spec": {"neighbours": ["typo"]}}),
-    )?;
+    let typo = json!({"metadata": {"annotations": {crds::keys::BGP_EXPORT: null}}, "spec": {"neighbours": ["typo"]}});
+    lab::api::unchecked(|| edit(typo))?;
     expect_warning(cluster, "default", "red", "not a unicast IP address")?;
     RED.expect_traffic(cluster)?;
     ensure!(ports.len() == 2 && neighbors()? == ports, "a session was reset");

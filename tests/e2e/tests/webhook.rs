@@ -14,6 +14,7 @@ use lab::run::capture_with_input;
 use serde_json::{Value, json};
 
 const NAMESPACE: &str = "example-underlay";
+const CONFIGURATIONS: &str = "validatingwebhookconfigurations,mutatingwebhookconfigurations";
 
 fn try_out(cluster: &Cluster, verb: &str, manifest: &str) -> Result<String> {
     let mut kubectl = api::kubectl_command(&cluster.lab);
@@ -39,14 +40,20 @@ fn pod(name: &str, annotations: Value, mut spec: Value) -> String {
 fn it_refuses_new_problems_places_pods_and_fails_open(cluster: &Cluster) -> Result<()> {
     let (lab, family) = (&cluster.lab, cluster.lab.plan.family);
     let overlapping = example::read("refused.yaml", family)?;
+    let disabled = Values::set(cluster, &["webhook.enabled=false"])?;
+    eventually("the configurations to go", || {
+        let left = cluster.kubectl(&["get", CONFIGURATIONS, "-o", "name"])?;
+        ensure!(left.is_empty(), "{left}");
+        Ok(())
+    })?;
     let stored = Manifest::apply(cluster, &overlapping.replace("example-refused", "stored"))?;
     let only_n1 = "defaultInterface: eth2\n  excludeNodes: [n2]";
     let underlay = example::read("underlay.yaml", family)?.replace("defaultInterface: eth2", only_n1);
-    let underlay = Manifest::apply(cluster, &underlay.replace("replicas: 1", "replicas: 0"))?.ready()?;
+    let _underlay = Manifest::apply(cluster, &underlay.replace("replicas: 1", "replicas: 0"))?.ready()?;
     api::apply(lab, &pod("stray", json!({}), json!({"nodeSelector": {"kubernetes.io/hostname": "n2"}})))?;
     expect_warning(cluster, NAMESPACE, "stray", "ProviderNetwork example")?;
 
-    let enabled = Values::set(cluster, &["webhook.enabled=true"])?;
+    drop(disabled);
     let message = eventually("the webhook to refuse", || refusal(cluster, "apply", &overlapping))?;
     let conditions =
         cluster.kubectl(&["get", "subnet", "stored", "-o", "jsonpath={.status.conditions[*].message}"])?;
@@ -120,17 +127,10 @@ fn it_refuses_new_problems_places_pods_and_fails_open(cluster: &Cluster) -> Resu
         .filter(|it| it.0 != "replace")
         .try_for_each(|(verb, manifest, _)| try_out(cluster, verb, manifest).map(drop))?;
 
-    drop((enabled, underlay));
-    eventually("the configurations to go", || {
-        let left = cluster.kubectl(&[
-            "get",
-            "validatingwebhookconfigurations,mutatingwebhookconfigurations",
-            "-o",
-            "name",
-        ])?;
-        ensure!(left.is_empty(), "{left}");
-        Ok(())
-    })
+    let any_order = "weir.kubeovn.io/ordering=any";
+    cluster.kubectl(&["annotate", "--overwrite", CONFIGURATIONS, "weir-webhook", any_order])?;
+    cluster.scale_controller(1)?;
+    expect_status(cluster, "ok", "the API server reaches")
 }
 
 fn expect_status(cluster: &Cluster, mark: &str, words: &str) -> Result<()> {
@@ -157,30 +157,43 @@ impl Drop for ClosedPort<'_> {
     }
 }
 
+fn registered(cluster: &Cluster, field: &str) -> Result<String> {
+    cluster.kubectl(&["get", CONFIGURATIONS, "-o", &format!("jsonpath={{..webhooks[*].{field}}}")])
+}
+
 #[apply(cluster_test)]
-fn through_a_service_when_the_status_reports_it_unreachable(cluster: &Cluster) -> Result<()> {
+fn it_finds_a_route_and_is_registered_only_while_one_works(cluster: &Cluster) -> Result<()> {
     let overlapping = example::read("refused.yaml", cluster.lab.plan.family)?;
-    let direct = Values::set(cluster, &["webhook.enabled=true"])?;
     expect_status(cluster, "ok", "the API server reaches")?;
+    ensure!(registered(cluster, "clientConfig.service")?.is_empty(), "the direct route is not used");
+
     let closed = ClosedPort(cluster);
     closed.iptables("-I")?;
-    expect_status(cluster, "FAILED", "webhook.route=service")?;
+    expect_status(cluster, "FAILED", "open that port")?;
+    eventually("only the probe to be registered", || {
+        let names = registered(cluster, "name")?;
+        ensure!(names.trim() == "probe.weir.kubeovn.io", "{names}");
+        Ok(())
+    })?;
     drop(closed);
-
-    let via_service = Values::set(cluster, &["webhook.enabled=true", "webhook.route=service"])?;
+    expect_status(cluster, "ok", "the API server reaches")?;
     eventually("the webhook to refuse", || refusal(cluster, "apply", &overlapping))?;
-    let kinds = "validatingwebhookconfigurations,mutatingwebhookconfigurations";
-    let urls = cluster.kubectl(&["get", kinds, "-o", "jsonpath={..clientConfig.url}"])?;
+
+    let via_service = Values::set(cluster, &["webhook.route=service"])?;
+    expect_status(cluster, "ok", "through a Service")?;
+    eventually("the webhook to refuse", || refusal(cluster, "apply", &overlapping))?;
+    let urls = registered(cluster, "clientConfig.url")?;
     ensure!(urls.is_empty(), "{urls}");
+
     // A new leader replaces its predecessor's endpoint.
     cluster.scale_controller(0)?;
     let former = r#"[{"op": "replace", "path": "/subsets/0/ports/0/port", "value": 1}]"#;
     cluster.kubectl(&["-n", SYSTEM, "patch", "endpoints/weir-webhook", "--type=json", "-p", former])?;
     cluster.scale_controller(1)?;
-    expect_status(cluster, "ok", "the API server reaches")?;
-    refusal(cluster, "apply", &overlapping)?;
+    expect_status(cluster, "ok", "through a Service")?;
+    eventually("the webhook to refuse", || refusal(cluster, "apply", &overlapping))?;
 
-    drop((via_service, direct));
+    drop(via_service);
     eventually("the Service to go", || {
         let left = cluster.kubectl(&["-n", SYSTEM, "get", "services,endpoints", "-o", "name"])?;
         ensure!(!left.contains("weir-webhook"), "{left}");

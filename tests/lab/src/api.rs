@@ -2,6 +2,7 @@
 //!
 //! Reads and JSON manifests use an open connection, which leaves the CPU to the cluster. Other writes use kubectl.
 
+use std::cell::Cell;
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -11,6 +12,25 @@ use crate::api_client::send;
 use crate::discovery;
 use crate::run::{LAZY_GO_COLLECTOR, capture, capture_with_input, command};
 use crate::state::Lab;
+
+thread_local! {
+    static UNCHECKED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs `work` under a name that Weir's webhook takes for the controller's, so that a test can store what the webhook
+/// refuses. That is how objects arrive while no controller runs. Pods are checked whoever creates them.
+pub fn unchecked<T>(work: impl FnOnce() -> T) -> T {
+    let before = UNCHECKED.replace(true);
+    let result = work();
+    UNCHECKED.set(before);
+    result
+}
+
+/// The user and the group that requests impersonate within [`unchecked`].
+pub(crate) fn impersonated(lab: &Lab) -> Option<(String, &'static str)> {
+    let user = || format!("system:serviceaccount:{}:ovn-unchecked", crate::install::namespace(lab));
+    UNCHECKED.get().then(|| (user(), "system:masters"))
+}
 
 /// The body of a GET. Fails unless the status is 2xx.
 pub fn get_text(lab: &Lab, path: &str) -> Result<String> {
@@ -65,6 +85,9 @@ pub fn kubectl_command(lab: &Lab) -> Command {
     folders.extend(std::env::var_os("PATH").iter().flat_map(std::env::split_paths));
     if let Ok(path) = std::env::join_paths(folders) {
         kubectl.env("PATH", path);
+    }
+    if let Some((user, group)) = impersonated(lab) {
+        kubectl.args(["--as", &user, "--as-group", group]);
     }
     kubectl
 }

@@ -52,7 +52,10 @@ pub(crate) fn send(lab: &Lab, method: &str, path: &str, body: Option<&Value>) ->
     let agent = agent(lab)?;
     let request = format!("{method} {path}");
     let server = fs::read_to_string(lab.path(OTHER_URL)).unwrap_or_else(|_| lab.plan.api_url());
-    let head = Request::builder().method(method).uri(format!("{server}{path}"));
+    let mut head = Request::builder().method(method).uri(format!("{server}{path}"));
+    if let Some((user, group)) = crate::api::impersonated(lab) {
+        head = head.header("Impersonate-User", user).header("Impersonate-Group", group);
+    }
 
     let response = match body {
         None => agent.run(head.body(())?),

@@ -102,7 +102,7 @@ pub fn values(lab: &Lab, options: &Options) -> Result<Value> {
         "ovn": {"members": members},
         "hooks": {"wait": true},
         // Tests scale the controller beyond the members.
-        "controller": {"adminPolicies": true, "anyNode": true},
+        "controller": {"anyNode": true},
         "agent": {"probeProxy": true, "kubeProxyReplacement": options.kube_proxy == Mode::None},
         "networking": {
             // The kernel may lack openvswitch, and the kubelet needs eth0.

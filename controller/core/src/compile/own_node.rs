@@ -38,19 +38,14 @@ pub(super) fn allow(view: &dyn View, node: &str, addresses: impl Iterator<Item =
         let from_node = Direction::Ingress.of_group(&group, &format!("{ip}.src == {address}"));
         let to_node = Direction::Egress.of_group(&group, &format!("{ip}.dst == {address}"));
         Direction::Ingress.acl(&group, (DEFAULT_TIER, NODE), &from_node, "allow-related").add(facts);
-        let (priority, action) = if view.config().enable_anp {
-            Direction::Egress.acl(&group, LAST, &to_node, "allow-related").add(facts);
-            (DROP, "pass")
-        } else {
-            (NODE, "allow-related")
-        };
+        Direction::Egress.acl(&group, LAST, &to_node, "allow-related").add(facts);
         let forwarded = forwarded(view.stores(), node, address);
         // One ACL, because northd rebuilds all ACLs of a switch when one of them changes.
         let listeners =
             Protocol::ALL.map(|protocol| acl::ports(protocol.name(), &others(&forwarded, protocol)));
         let icmp = if address.is_ipv4() { "icmp4" } else { "icmp6" };
         let matching = format!("{to_node} && ({} || {icmp})", listeners.join(" || "));
-        Direction::Egress.acl(&group, (DEFAULT_TIER, priority), &matching, action).add(facts);
+        Direction::Egress.acl(&group, (DEFAULT_TIER, DROP), &matching, "pass").add(facts);
     }
 }
 

@@ -193,11 +193,17 @@ fn fields(view: &dyn View, object: &ObjectRef, vip: &VipView, allocation: &Alloc
     }
 }
 
+/// Reports a field that has no effect on a Vip of this type.
+pub(crate) fn ineffective(spec: &crds::VipSpec) -> Option<&'static str> {
+    let is_ignored = !spec.attach_subnets.is_empty() && spec.r#type != "switch_lb_vip";
+    is_ignored.then_some("spec.attachSubnets applies only to type switch_lb_vip; remove it")
+}
+
 /// Reports fields of the spec that have no effect.
 fn ineffective_fields(view: &dyn View, vip: &VipView) -> Option<String> {
     let subnets = &vip.spec.attach_subnets;
-    if !subnets.is_empty() && vip.spec.r#type != "switch_lb_vip" {
-        return Some("spec.attachSubnets applies only to type switch_lb_vip; remove it".to_owned());
+    if let Some(message) = ineffective(&vip.spec) {
+        return Some(message.to_owned());
     }
     let missing = subnets.iter().find(|name| !has_switch(view, name.trim()))?;
     Some(format!("spec.attachSubnets: Subnet {missing} does not exist, is invalid, or is not an OVN subnet"))

@@ -1,7 +1,6 @@
 //! API resources: the group, scope and paths of each kind.
 
 use crate::model::compiled::{Kind, ObjectRef};
-use crate::model::io::Config;
 
 /// The base path and `apiVersion` of an API group.
 type Group = (&'static str, &'static str);
@@ -96,10 +95,10 @@ impl Resource {
         Self { presence: Presence::Optional, ..self }
     }
 
-    /// The resource as a controller with these settings watches it. Missing RBAC must not look as if there were
-    /// no policies to enforce.
-    pub fn under(self, config: &Config) -> Self {
-        if config.enable_anp && Kind::ADMIN_POLICIES.contains(&self.kind) { self.if_served() } else { self }
+    /// The resource as a controller that may lead watches it. Missing RBAC must not look as if there were no policies
+    /// to enforce. The preview of a migration never leads, and has only Kube-OVN's permissions.
+    pub fn for_leader(self) -> Self {
+        if Kind::ADMIN_POLICIES.contains(&self.kind) { self.if_served() } else { self }
     }
 
     /// The same kind in another version with the same schema, which a cluster may serve instead.

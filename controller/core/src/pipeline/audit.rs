@@ -55,9 +55,7 @@ impl Seen<'_> {
                 {
                     (self.world.stores().is_audited(&name), self.of_policy(&name, &policy.spec))
                 }
-                Object::AdminPolicy(_, policy)
-                    if self.world.config().enable_anp && self.selects(&policy.spec.subject, own) =>
-                {
+                Object::AdminPolicy(_, policy) if self.selects(&policy.spec.subject, own) => {
                     (policy.spec.audit, self.of_admin_policy(&name, &policy.spec))
                 }
                 _ => continue,

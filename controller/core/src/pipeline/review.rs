@@ -9,7 +9,9 @@ use super::Core;
 use crate::compile;
 use crate::model::compiled::{Fields, Kind, ObjectRef};
 use crate::model::review::{Cause, Finding, Missing, Severity};
+use crate::model::settings::{PoolSettings, access};
 use crate::model::update::Decoded;
+use crate::model::validate::fields;
 use crate::model::watched::Object;
 use crate::reconcile::engine::look;
 use crate::world::review;
@@ -43,6 +45,28 @@ pub struct Review {
 /// Whether it is a SwitchLBRule whose VPC follows from pods and subnets, which may come later in the manifest.
 fn has_derived_vpc(object: &Object) -> bool {
     object.kind() == Kind::SwitchLbRule && !object.meta().annotations.contains_key(crds::keys::LOGICAL_ROUTER)
+}
+
+/// The fields that have no effect whatever else the cluster has, although traffic would depend on them.
+fn ineffective(object: &Object) -> Vec<String> {
+    let owned = |notes: &[&str]| notes.iter().map(ToString::to_string).collect();
+    let of_pool = |namespaces: &[String]| {
+        let joined = PoolSettings::of(object, false).namespaces().joined_names();
+        fields::namespaces(namespaces).chain(joined).collect()
+    };
+
+    match object {
+        Object::Subnet(subnet) => of_pool(&subnet.spec.namespaces),
+        Object::IpPool(pool) => of_pool(&pool.spec.namespaces),
+        Object::Vpc(vpc) => fields::namespaces(&vpc.spec.namespaces).collect(),
+        Object::SecurityGroup(group) => access::group_namespaces(group).joined_names().into_iter().collect(),
+        Object::BgpConf(conf) => access::bgp_vpcs(conf).joined_names().into_iter().collect(),
+        Object::EvpnConf(conf) => access::evpn_vpcs(conf).joined_names().into_iter().collect(),
+        Object::Vip(vip) => owned(compile::vip::ineffective(&vip.spec).as_slice()),
+        Object::VpcNatGateway(gateway) => owned(compile::gateway::nat::ineffective(gateway).as_slice()),
+        Object::VpcEgressGateway(gateway) => owned(&compile::gateway::egress::ineffective(gateway)),
+        _ => Vec::new(),
+    }
 }
 
 impl Core {
@@ -105,6 +129,7 @@ impl Core {
     fn findings_of(&self, object: &Object) -> BTreeSet<Finding> {
         let (reference, mut found) =
             (object.reference(), BTreeSet::from_iter(review::objections(&self.world, object)));
+        found.extend(ineffective(object).into_iter().map(|message| Severity::Refusal.of(message)));
         let facts = look(&self.world, &self.schema, |view| compile::candidate(view, object));
         let conditions =
             facts.kube.iter().filter(|fact| fact.object == reference).filter_map(|fact| match &fact.fields {
@@ -128,6 +153,8 @@ impl Core {
                 "NotAllowed" if awaits_class => Severity::OutOfOrder,
                 "Conflict" if has_derived_vpc(object) => Severity::OutOfOrder,
                 "InvalidSpec" | "Conflict" | "NotAllowed" | "QuotaExceeded" => Severity::Refusal,
+                // The schema refuses these too, except in a new object on Kubernetes 1.29.
+                "UnknownField" if stored.is_none() => Severity::Refusal,
                 "NotFound" if NEED_REFERENCES.contains(&object.kind()) => Severity::OutOfOrder,
                 _ => Severity::Warning,
             };

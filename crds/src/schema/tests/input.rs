@@ -92,26 +92,13 @@ fn no_refusal_prints_a_regular_expression() {
 }
 
 #[test]
-fn firewalls_classes_and_filters_refuse_unknown_fields_at_every_level() {
-    let kinds = ["EgressIP", "HostFirewall", "TenantNetworkClass", "BgpConf", "EvpnConf"];
-    let blocks = ["access", "allocation", "loadBalancer", "routeFilters", "ingressRules", "egressRules"];
+fn every_spec_refuses_unknown_fields_at_every_level() {
     for field in fields() {
         let Some(known) = field.schema["properties"].as_object() else { continue };
-        if kinds.contains(&field.kind) || field.path.first().is_some_and(|name| blocks.contains(&&**name)) {
-            let rule = field.rules("rule").into_iter().find(|rule| rule.starts_with("size(dyn(self))"));
-            assert_eq!(rule.map(|rule| rule.matches("has(").count()), Some(known.len()), "{field:?}");
-        }
+        let rule = field.rules("rule").into_iter().find(|rule| rule.contains("dyn(self)"));
+        assert_eq!(rule.map(|rule| rule.matches("has(").count()), Some(known.len()), "{field:?}");
+        assert_eq!(field.schema["x-kubernetes-preserve-unknown-fields"], true, "{field:?}");
     }
-}
-
-#[rstest]
-#[case("VpcEgressGateway", "selectors.0")]
-#[case("VpcEgressGateway", "bfd")]
-#[case("VpcNatGateway", "bfd")]
-fn blocks_of_gateways_refuse_unknown_fields(#[case] kind: &str, #[case] path: &str) {
-    let field =
-        fields().into_iter().find(|field| field.kind == kind && field.path.join(".") == path).unwrap();
-    assert!(field.rules("message").concat().contains("has an unknown field"), "{field:?}");
 }
 
 #[rstest]

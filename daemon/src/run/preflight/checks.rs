@@ -103,6 +103,12 @@ pub fn contradictions(flags: &Flags) -> Vec<Finding> {
             "remove it or --non-primary-cni-mode",
         );
     }
+    if flags.cert_manager_ipsec_cert {
+        fatal(
+            "--cert-manager-ipsec-cert is not supported, because ovn-central signs the certificates".into(),
+            "remove it, and put your CA into the Secret ovn-ipsec-ca",
+        );
+    }
     let mut warn = |problem: String, remedy: &str| {
         findings.push(finding("flags", Severity::Warning, problem, remedy));
     };

@@ -162,7 +162,12 @@ fn an_earlier_cni_configuration_is_reported() {
 
 #[test]
 fn invalid_flags_are_fatal() {
-    for argument in ["--iface=eth[", "--cni-conf-name=x.conf", "--bind-socket=/run/kube-ovn/daemon.sock"] {
+    for argument in [
+        "--iface=eth[",
+        "--cni-conf-name=x.conf",
+        "--bind-socket=/run/kube-ovn/daemon.sock",
+        "--cert-manager-ipsec-cert",
+    ] {
         let found = contradictions(&Flags::parse_from(["x", argument]));
         assert!(found.iter().any(|finding| finding.severity == Severity::Fatal), "{argument}");
     }

@@ -107,7 +107,7 @@ impl Scene<'_> {
         shows(cluster, "-n left endpoints/slr-listed", ".subsets", &backend)?;
         self.first.host.stream((vip.parse()?, 53))?.expect(Some("second"))?;
         let to_vip = json!({ "ovnEip": "floating", "vpc": "left", "v4Ip": vip, "protocol": "udp", "externalPort": "53", "internalPort": "53" });
-        let _refused = create(cluster, "OvnDnatRule", "to-vip", to_vip)?;
+        let _refused = lab::api::unchecked(|| create(cluster, "OvnDnatRule", "to-vip", to_vip))?;
         shows(cluster, "ovn-dnat-rule/to-vip", ".status.conditions", "use a RouterLBRule")?;
 
         let early = self.first.host.stream(("10.206.200.2".parse()?, 53))?;

@@ -126,7 +126,7 @@ fn a_service_gets_no_address_of_another_host(cluster: &Cluster) -> Result<()> {
         ("web-v6", taken[3], "is in use by the host with MAC"),
     ];
     for (name, ip, reason) in requests {
-        stage.create_service(name, "Cluster", &json!({"lbipam.cilium.io/ips": ip}))?;
+        lab::api::unchecked(|| stage.create_service(name, "Cluster", &json!({"lbipam.cilium.io/ips": ip})))?;
         expect_warning(cluster, NAME, name, &format!("{ip} {reason}"))?;
         ensure!(ingress(cluster, NAME, name)?.is_empty(), "{name} has an address");
     }

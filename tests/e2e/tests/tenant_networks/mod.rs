@@ -66,6 +66,12 @@ impl<'a> Tenant<'a> {
         Ok(())
     }
 
+    /// Writes what the webhook may refuse, as the tenant can while no controller runs.
+    fn store(&self, line: &str, input: &str) -> Result<()> {
+        let mut kubectl = api::unchecked(|| api::kubectl_command(&self.cluster.lab));
+        capture_with_input(kubectl.args(["-n", self.name]).args(line.split(' ')), input.as_bytes()).map(drop)
+    }
+
     fn apply(&self, object: &Value) -> Result<()> {
         self.run("apply -f -", &object.to_string()).map(drop)
     }
@@ -160,11 +166,13 @@ fn two_tenants_serve_themselves_and_cannot_touch_each_other(cluster: &Cluster) -
         beta.expect("main", "Peered", "no TenantNetwork alpha/main of the same class has beta/main")?;
 
         // Exhaust.
-        beta.run("create service loadbalancer more --tcp=80", "")?;
+        beta.refused("create service loadbalancer more --tcp=80", "", "has used the 2 external addresses")?;
+        beta.store("create service loadbalancer more --tcp=80", "")?;
         expect_warning(cluster, "beta", "more", "has used the 2 external addresses")?;
         ensure!(ingress(cluster, "beta", "more")?.is_empty(), "the quota of addresses is exceeded");
         for (name, words) in [("second", "True"), ("third", "has used the 2 networks")] {
-            beta.apply(&network(name, json!({"cidr": "10.201.0.0/24", "role": "Secondary"})))?;
+            let network = network(name, json!({"cidr": "10.201.0.0/24", "role": "Secondary"}));
+            beta.store("apply -f -", &network.to_string())?;
             beta.expect(name, "Ready", words)?;
         }
         let ips = addresses(cluster, "alpha", "web")?;

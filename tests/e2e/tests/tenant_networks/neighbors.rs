@@ -108,7 +108,10 @@ fn costly_objects_and_routed_ranges_are_refused(cluster: &Cluster) -> Result<()>
             "apiVersion": "kubeovn.io/v1", "kind": "Subnet", "metadata": {"name": "routed"}, "spec": {"cidrBlock": cidr(9)},
         });
         let _routed = Manifest::apply(cluster, &subnet.to_string())?.ready()?;
-        beta.apply(&network("copy", json!({"cidr": cidr(9), "role": "Secondary"})))?;
+        beta.store(
+            "apply -f -",
+            &network("copy", json!({"cidr": cidr(9), "role": "Secondary"})).to_string(),
+        )?;
         beta.expect("copy", "Ready", "overlaps a subnet of the default VPC")?;
         beta.run("delete tnet copy", "").map(drop)
     })

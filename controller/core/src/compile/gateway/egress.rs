@@ -78,13 +78,6 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcEgressGateway, f
     let monitor = spec.observability.service_monitor.as_ref();
     let notes = [
         (
-            spec.added.external_network_mode.as_ref().is_some_and(|mode| !mode.is_empty())
-                && !spec.added.uses_primary_network(),
-            "externalNetworkMode has no effect unless it is PrimaryCNI",
-        ),
-        (!bgp && !spec.evpn_conf.is_empty(), "evpnConf has no effect without bgpConf"),
-        (is_tunnelled(spec) && spec.policies.iter().any(|it| it.snat), "snat has no effect with evpnConf"),
-        (
             is_tunnelled(spec) && !spec.selectors.is_empty(),
             "with evpnConf, selected pods keep their addresses, and pass only from internalSubnet or a policy's sources",
         ),
@@ -101,13 +94,31 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcEgressGateway, f
             "trafficPolicy Local applies only in the default VPC",
         ),
     ];
-    let mut notes: Vec<&str> =
-        notes.into_iter().filter_map(|(applies, note)| applies.then_some(note)).collect();
+    let mut notes = [ineffective(gateway), applying(notes)].concat();
     notes.extend(timers(spec).and_then(|timers| timers.note(spec.replicas.unwrap_or(1))));
     report::finalizer(facts, gateway, false);
     report::status(facts, gateway, &outcome, status);
     report::degraded(facts, gateway, &outcome, &notes);
     sessions::condition(view, gateway, (&replicas, bgp), facts);
+}
+
+/// The fields that ask for traffic to be treated in a way that it is not.
+pub(crate) fn ineffective(gateway: &VpcEgressGateway) -> Vec<&'static str> {
+    let spec = &gateway.spec;
+    let has_mode = spec.added.external_network_mode.as_ref().is_some_and(|mode| !mode.is_empty());
+
+    applying([
+        (
+            has_mode && !spec.added.uses_primary_network(),
+            "externalNetworkMode has no effect unless it is PrimaryCNI",
+        ),
+        (spec.bgp_conf.is_empty() && !spec.evpn_conf.is_empty(), "evpnConf has no effect without bgpConf"),
+        (is_tunnelled(spec) && spec.policies.iter().any(|it| it.snat), "snat has no effect with evpnConf"),
+    ])
+}
+
+fn applying<const N: usize>(notes: [(bool, &'static str); N]) -> Vec<&'static str> {
+    notes.into_iter().filter_map(|(applies, note)| applies.then_some(note)).collect()
 }
 
 fn timers(spec: &VpcEgressGatewaySpec) -> Option<bfd::Timers> {

@@ -3,9 +3,9 @@
 
 mod bfd;
 mod containers;
-pub(super) mod egress;
+pub(crate) mod egress;
 pub(super) mod listed_eips;
-pub(super) mod nat;
+pub(crate) mod nat;
 mod networks;
 mod observability;
 pub(super) mod qos;

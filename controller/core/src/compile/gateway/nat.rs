@@ -61,9 +61,7 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcNatGateway, fact
         "workload": workload::status(&object, &super::nodes(view, &namespace, &gateway.meta)),
     });
     notes.extend(timers(gateway).and_then(|timers| timers.note(spec.replicas.max(1))));
-    let speaker = &spec.bgp_speaker;
-    let ignored = speaker.enabled && speaker.extra_args.iter().any(|it| routing::multihop(it).is_none());
-    notes.extend(ignored.then_some("of bgpSpeaker.extraArgs, only --ebgp-multihop=TTL has an effect"));
+    notes.extend(ineffective(gateway));
     for pod in generated::pods(view, &namespace, &gateway.meta).into_iter().filter(|pod| pod.ready) {
         let mark = Fields::Annotations([(INITIALIZED.into(), Some("true".into()))].into());
         rows::kube(facts, &report::reference(&**pod), &pod.meta.uid, Gate::Committed, mark);
@@ -73,7 +71,14 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcNatGateway, fact
     report::labels(facts, gateway, &labels);
     report::status(facts, gateway, &outcome, status);
     report::degraded(facts, gateway, &outcome, &notes);
-    sessions::condition(view, gateway, (&replicas, speaker.enabled), facts);
+    sessions::condition(view, gateway, (&replicas, spec.bgp_speaker.enabled), facts);
+}
+
+/// Reports the arguments that the gateway's BGP speaker does not get.
+pub(crate) fn ineffective(gateway: &VpcNatGateway) -> Option<&'static str> {
+    let speaker = &gateway.spec.bgp_speaker;
+    let ignored = speaker.enabled && speaker.extra_args.iter().any(|it| routing::multihop(it).is_none());
+    ignored.then_some("of bgpSpeaker.extraArgs, only --ebgp-multihop=TTL has an effect")
 }
 
 fn timers(gateway: &VpcNatGateway) -> Option<bfd::Timers> {

@@ -5,8 +5,7 @@
 //!
 //! A policy has the port group `ovn.admin.KIND.NAME`, where `KIND` is `anp`, `banp` or `cnp`. Its ACLs are named
 //! `KIND/NAME/DIRECTION/INDEX`, with at most 40 characters of the name. Peers share the address sets of
-//! NetworkPolicies. With `--enable-anp`, Weir replaces the rows of Kube-OVN's policies. Without it, they stay as they
-//! are.
+//! NetworkPolicies. Weir replaces the rows of Kube-OVN's policies.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -81,23 +80,20 @@ pub(in crate::compile) fn compile(
     policy: &AdminPolicy,
     facts: &mut Facts,
 ) {
-    let outcome = if view.config().enable_anp {
-        let spec = &policy.spec;
-        Part::all(view, spec).iter().for_each(|part| add_rows(view, (object, spec), part, facts));
-        if spec.audit {
-            audit::announce(view, object, &policy.meta.uid, facts);
-        }
-        let ingress = spec.ingress.iter().map(|rule| (rule, Some(&spec.subject)));
-        let rules = ingress.chain(spec.egress.iter().map(|rule| (rule, None)));
-        let flows = rules.map(|(rule, subject)| cost::of_rule(&rule.traffic, subject, |_, _| 0).flows);
-        report::cost(view, facts, object, &policy.meta.uid, flows.sum());
-        crate::compile::policy_gaps::without_load_balancers(view, (object, &policy.meta.uid), None, facts);
-        summary(&policy.spec.problems)
-            .map_or(Ok(()), |message| report::problem("InvalidNetworkPolicy", message))
-    } else {
-        let message = "this policy is not enforced: kube-ovn-controller runs without --enable-anp";
-        report::problem("NetworkPolicyDisabled", message)
-    };
+    let spec = &policy.spec;
+    Part::all(view, spec).iter().for_each(|part| add_rows(view, (object, spec), part, facts));
+    if spec.audit {
+        audit::announce(view, object, &policy.meta.uid, facts);
+    }
+
+    let ingress = spec.ingress.iter().map(|rule| (rule, Some(&spec.subject)));
+    let rules = ingress.chain(spec.egress.iter().map(|rule| (rule, None)));
+    let flows = rules.map(|(rule, subject)| cost::of_rule(&rule.traffic, subject, |_, _| 0).flows);
+    report::cost(view, facts, object, &policy.meta.uid, flows.sum());
+    crate::compile::policy_gaps::without_load_balancers(view, (object, &policy.meta.uid), None, facts);
+
+    let outcome =
+        summary(&spec.problems).map_or(Ok(()), |message| report::problem("InvalidNetworkPolicy", message));
     domain_names::resolvers(view, object, policy, facts);
     report::ready(facts, object, &policy.meta.uid, &outcome);
 }

@@ -71,7 +71,7 @@ pub(in crate::compile) fn resolvers(
     facts: &mut Facts,
 ) {
     let Some(resource) = Resource::of(object.kind) else { return };
-    let names = if view.config().enable_anp { policy.spec.domain_names() } else { BTreeSet::new() };
+    let names = policy.spec.domain_names();
     for name in &names {
         let owner = json!({ "apiVersion": resource.api_version, "kind": resource.name, "name": object.name, "uid": policy.meta.uid });
         let annotations =
@@ -122,9 +122,6 @@ pub(in crate::compile) fn addresses(view: &dyn View, resolver: &DnsNameResolver,
 
 /// Tells the daemon, in an object that the pod's author cannot write, for which policies to follow the pod's lookups.
 pub(in crate::compile) fn mark(view: &dyn View, pod: &ObjectRef, ip_object: &mut Value) {
-    if !view.config().enable_anp {
-        return;
-    }
     let (stores, memberships) = (view.stores(), view.stores().memberships(&pod.namespace, &pod.name));
     let owners = memberships.iter().filter_map(|(target, _)| target.owner.as_ref());
     let owners = owners.filter(|owner| Kind::ADMIN_POLICIES.contains(&owner.kind));

@@ -39,7 +39,7 @@ pub(crate) const NODE: i64 = 3000;
 pub(crate) const ALLOW: i64 = 2001;
 /// ACL priority of the isolation of selected pods.
 pub(crate) const DROP: i64 = 2000;
-/// The same for egress with `--enable-anp`. Traffic to a pod's node that no rule allows passes at [`DROP`], so
+/// The same for egress. Traffic to a pod's node that no rule allows passes at [`DROP`], so
 /// that a baseline policy can deny it.
 const LATE_DROP: i64 = 1999;
 /// ACL priorities of a [`BlockList`]'s exceptions, of its CIDR, and of the isolation in a namespace that has one.
@@ -114,7 +114,7 @@ fn drop_priority(view: &dyn View, namespace: &Arc<str>, direction: Direction) ->
     if view.stores().block_list(namespace, direction == Direction::Ingress).is_some() {
         return LAST_DROP;
     }
-    if direction == Direction::Egress && view.config().enable_anp { LATE_DROP } else { DROP }
+    if direction == Direction::Egress { LATE_DROP } else { DROP }
 }
 
 /// The port group in the key of an ACL that a policy's rule may have written.

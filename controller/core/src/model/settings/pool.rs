@@ -95,7 +95,9 @@ impl<'a> PoolSettings<'a> {
 
     /// Whether `loadBalancer` has other settings, but no modes in either form.
     pub(crate) fn lacks_modes(&self) -> bool {
-        self.fields.load_balancer != LoadBalancerPool::default() && self.modes().get().is_none()
+        let pool = &self.fields.load_balancer;
+        let admits_nobody = pool.namespaces.as_ref().is_some_and(Vec::is_empty);
+        *pool != LoadBalancerPool::default() && !admits_nobody && self.modes().get().is_none()
     }
 
     pub(crate) fn namespaces(&self) -> Setting<Vec<String>> {

@@ -1,4 +1,4 @@
-//! Spec fields that the API server stores but that no schema names.
+//! Spec fields that the API server stores but that no schema names, or that it stored before the schema had their type.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -32,16 +32,28 @@ fn find_unknown(schema: &Value, value: &Value, path: &str, warnings: &mut Vec<St
                 }
             }
         }
-        (Some(_), other) if !other.is_null() => {
-            warnings.push(format!("{path} is not an object, and has no effect"))
-        }
-        (None, Value::Array(items)) if schema["items"]["properties"].is_object() => {
+        (None, Value::Array(items)) if schema["type"] == "array" => {
             for (index, item) in items.iter().enumerate() {
                 find_unknown(&schema["items"], item, &format!("{path}[{index}]"), warnings);
             }
         }
-        _ => {}
+        _ => warnings.extend(expected_type(schema, value).map(|expected| {
+            format!("{path} is not {expected}, so its whole block is unreadable; correct it")
+        })),
     }
+}
+
+/// The type that a value should have, if it has another.
+fn expected_type(schema: &Value, value: &Value) -> Option<&'static str> {
+    let (fits, expected) = match schema["type"].as_str()? {
+        "object" => (value.is_object(), "an object"),
+        "array" => (value.is_array(), "a list"),
+        "string" => (value.is_string(), "a string"),
+        "boolean" => (value.is_boolean(), "true or false"),
+        "integer" => (value.is_i64(), "a whole number"),
+        _ => return None,
+    };
+    (!fits && !value.is_null()).then_some(expected)
 }
 
 fn closest_in<'a>(schema: &'a Value, name: &str) -> Option<&'a str> {

@@ -11,9 +11,8 @@ use crate::tests::sim::Bench;
 const READY: &str = "True ReconcileSuccess ";
 
 /// Pod `db` (10.16.0.2), whose port 5432 is called `sql`.
-fn enabled() -> Bench {
+fn with_database() -> Bench {
     let mut bench = two_nodes();
-    restart_with(&mut bench, |config| config.enable_anp = true);
     let containers = json!([{ "ports": [{ "name": "sql", "containerPort": 5432 }] }]);
     bench.api.create(&pod("db"), json!({ "spec": { "nodeName": "n-1", "containers": containers } })).unwrap();
     bench.settle();
@@ -47,7 +46,7 @@ fn acls(bench: &Bench) -> Vec<String> {
 
 #[test]
 fn the_three_kinds_apply_by_tier_priority_and_rule_order() {
-    let mut bench = enabled();
+    let mut bench = with_database();
     let before = all_rows(&bench);
     let pods = json!([{ "pods": { "namespaceSelector": {}, "podSelector": {} } }]);
     let range = json!([{ "portRange": { "protocol": "UDP", "start": 5, "end": 9 } }]);
@@ -82,7 +81,7 @@ fn the_three_kinds_apply_by_tier_priority_and_rule_order() {
         ]
     );
     let (rows, writes) = (all_rows(&bench), bench.api.writes.len());
-    restart_with(&mut bench, |config| config.enable_anp = true);
+    restart_with(&mut bench, |_| {});
     assert_eq!((all_rows(&bench), bench.api.writes.len()), (rows, writes));
     for policy in policies {
         assert_eq!(status(&bench, &policy, "Ready"), READY);
@@ -94,7 +93,7 @@ fn the_three_kinds_apply_by_tier_priority_and_rule_order() {
 
 #[test]
 fn a_node_peer_follows_labels_and_addresses() {
-    let mut bench = enabled();
+    let mut bench = with_database();
     let rule = json!({ "action": "Deny", "to": [{ "nodes": { "matchLabels": { "role": "db" } } }] });
     create(&mut bench, Kind::AdminNetworkPolicy, json!({ "egress": [rule] }));
     assert_eq!(acls(&bench), [""; 0]);
@@ -108,7 +107,7 @@ fn a_node_peer_follows_labels_and_addresses() {
 
 #[test]
 fn a_domain_name_allows_what_its_resolver_lists() {
-    let mut bench = enabled();
+    let mut bench = with_database();
     let before = all_rows(&bench);
     let rule = |name: &str| json!({ "egress": [{ "action": "Allow", "to": [{ "domainNames": [name] }] }] });
     let policy = create(&mut bench, Kind::AdminNetworkPolicy, rule("*.Example.com"));
@@ -137,7 +136,7 @@ fn a_domain_name_allows_what_its_resolver_lists() {
 #[case("false", 2)]
 #[case("perhaps", 2)]
 fn a_policy_in_audit_mode_neither_allows_nor_denies(#[case] audit: &str, #[case] count: usize) {
-    let mut bench = enabled();
+    let mut bench = with_database();
     let rule = |action, cidr| json!({ "action": action, "to": [{ "networks": [cidr] }] });
     let rules = [rule("Allow", "10.1.0.0/16"), rule("Deny", "10.0.0.0/8")];
     let policy = create(&mut bench, Kind::AdminNetworkPolicy, json!({ "egress": rules }));
@@ -166,7 +165,7 @@ fn a_rule_that_cannot_be_enforced_fails_closed(
     #[case] expected: Option<&str>,
     #[case] words: &str,
 ) {
-    let mut bench = enabled();
+    let mut bench = with_database();
     rule["action"] = action.into();
     let policy = create(&mut bench, Kind::ClusterNetworkPolicy, json!({ "tier": "Admin", "egress": [rule] }));
     assert_eq!(acls(&bench), Vec::from_iter(expected.map(|acl| format!("1 cnp/p/egress/0 {acl}"))));
@@ -183,7 +182,7 @@ fn long_policies_keep_their_order_or_fail_closed(
     #[case] count: usize,
     #[case] fits: bool,
 ) {
-    let mut bench = enabled();
+    let mut bench = with_database();
     let action = |index: usize| [("Allow", "allow-related"), ("Deny", "drop")][index / run % 2];
     let rule = |index| json!({ "action": action(index).0, "to": [{ "networks": [format!("10.{}.0.0/16", index + 100)] }] });
     let rules: Vec<_> = (0..count).map(rule).collect();
@@ -200,17 +199,15 @@ fn long_policies_keep_their_order_or_fail_closed(
 }
 
 #[test]
-fn without_the_flag_a_policy_has_no_rows_and_says_so() {
-    let mut bench = enabled();
-    let isolation = ObjectRef::namespaced(Kind::NetworkPolicy, "web", "closed");
-    add(&mut bench, &isolation, json!({}));
-    restart_with(&mut bench, |config| config.enable_anp = false);
+fn a_policy_is_enforced_with_the_default_settings() {
+    let mut bench = two_nodes();
     let before = all_rows(&bench);
-    restart_with(&mut bench, |config| config.enable_anp = true);
+
     let rules = json!([{ "action": "Deny", "to": [{ "nodes": {} }] }]);
     let policy = create(&mut bench, Kind::BaselineAdminNetworkPolicy, json!({ "egress": rules }));
-    assert_eq!(acls(&bench).len(), 1);
-    restart_with(&mut bench, |config| config.enable_anp = false);
+    assert_eq!((acls(&bench).len(), &*status(&bench, &policy, "Ready")), (1, READY));
+
+    bench.api.remove(&policy);
+    bench.settle();
     assert_eq!(all_rows(&bench), before);
-    assert!(status(&bench, &policy, "Ready").starts_with("False NetworkPolicyDisabled"));
 }

@@ -15,7 +15,6 @@ use crate::tests::sim::Bench;
 fn audited() -> (Bench, ObjectRef) {
     let mut bench = two_nodes();
     let mut base = config(Families::V4);
-    base.enable_anp = true;
     base.enable_lb = true;
     bench.processes.iter_mut().for_each(|process| process.paused = true);
     let process = bench.start_with(Core::with_config(Config { flows: true, ..base.into() }, super::compile));

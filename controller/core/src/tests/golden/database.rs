@@ -26,7 +26,7 @@ pub(super) fn render(replica: &Replica) -> String {
     let mut out = String::new();
     for table in replica.tables() {
         let mut rows: Vec<_> = table.rows().collect();
-        rows.sort_by_key(|row| label(row));
+        rows.sort_by_key(|row| (label(row), row.i64("tier")));
         for row in rows {
             let _ = writeln!(out, "{} {}", table.name(), label(row));
             for (column, value) in row.columns() {

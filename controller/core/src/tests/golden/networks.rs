@@ -245,12 +245,12 @@ fn private_subnet_acls_change_atomically() {
     let spec = json!({ "cidrBlock": "10.60.0.0/16", "private": true, "acls": [acl] });
     add(&mut bench, &subnet("s"), spec);
     let acls = |bench: &Bench| bench.db.replica().table("ACL").unwrap().len();
-    assert_eq!(acls(&bench), 7);
+    assert_eq!(acls(&bench), 8);
     let from = bench.processes[0].transactions.len();
     // A change of the list touches what changes, in one transaction.
     bench.api.edit(&subnet("s"), json!({ "spec": { "allowSubnets": ["10.16.0.0/16"] } }));
     bench.settle();
-    assert_eq!(acls(&bench), 8);
+    assert_eq!(acls(&bench), 9);
     let sent: Vec<String> =
         bench.processes[0].transactions[from..].iter().map(|operations| format!("{operations:?}")).collect();
     assert!(!sent.iter().any(|text| text.contains("Delete") && text.contains("acls")), "{sent:#?}");
@@ -278,7 +278,7 @@ fn private_subnet_acls_change_atomically() {
             .build(),
     ]);
     bench.settle();
-    assert_eq!(acls(&bench), 9);
+    assert_eq!(acls(&bench), 10);
     bench.api.edit(&subnet("s"), json!({ "spec": { "private": false, "acls": [] } }));
     bench.settle();
     assert_eq!(acls(&bench), 1);

@@ -37,10 +37,11 @@ fn nodes_enter_private_subnets_by_one_set_of_their_addresses(
         all.join(",")
     };
     assert_eq!(content(&bench), families.pick("192.0.2.11", "2001:db8::11"));
-    // The drop ACL, two that pass blocked connections to it and, per family, ACLs for the subnet itself, the join subnet and the nodes.
+    // The drop ACL, two that pass blocked connections to it, the last one and, per family, ACLs for the subnet
+    // itself, the join subnet and the nodes.
     let acls = |bench: &Bench| bench.db.replica().table("ACL").unwrap().len();
     let one = acls(&bench);
-    assert_eq!(one, 3 + 3 * sets.len());
+    assert_eq!(one, 4 + 3 * sets.len());
     // A new node adds one set element, and no row or subnet recompile.
     let rows = bench.db.replica().table("ACL").unwrap().len();
     super::add_node(&mut bench, families, "n-2", 12);

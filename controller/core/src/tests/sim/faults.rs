@@ -182,7 +182,7 @@ fn foreign_rows_stay_byte_for_byte() {
         15,
         vec![
             ("name", "web".into()),
-            ("external_ids", ids(&[("anp", "web"), ("vendor", "kube-ovn")])),
+            ("external_ids", ids(&[("later-policy", "web"), ("vendor", "kube-ovn")])),
             ("ports", Value::uuids([port.0])),
         ],
     );

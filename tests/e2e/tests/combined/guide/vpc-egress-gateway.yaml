@@ -34,9 +34,3 @@ spec:
   externalIPs: [10.156.0.9, 10.156.0.10]
   nodeSelector: [{matchLabels: {kubernetes.io/hostname: n2}}]
   bandwidth: {ingress: 200, egress: 1Gi}
----
-apiVersion: kubeovn.io/v1
-kind: Vpc
-metadata: {name: guide-bfd-port}
-spec:
-  bfdPort: {enabled: true, ip: 10.156.255.255}

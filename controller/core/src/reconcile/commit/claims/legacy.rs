@@ -293,8 +293,8 @@ impl Legacy {
         group(Leftover, "p.1.web", &[("np", "web/p-1")], &[port]);
         // A policy of a namespace called `node`.
         group(Leftover, "n.1.node", &[("np", "node/n-1")], &[]);
-        group(Foreign, "anp.1", &[("anp", "anp-1")], &[]);
-        group(Foreign, "cnp.1", &[("cnp", "cnp-1")], &[]);
+        group(Leftover, "anp.1", &[("anp", "anp-1")], &[]);
+        group(Leftover, "cnp.1", &[("cnp", "cnp-1")], &[]);
         group(Leftover, "ovn.sg.sg1", &[("type", "security_group"), ("sg", "sg1")], &[port]);
         let deny = "ovn.sg.kubeovn_deny_all";
         group(Leftover, deny, &[("type", "security_group"), ("sg", "kubeovn_deny_all")], &[port]);

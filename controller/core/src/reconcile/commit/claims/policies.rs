@@ -8,7 +8,6 @@ use crate::compile::admin_policy::LAST;
 use crate::compile::policy::{ALLOW, LAST_DROP, NODE};
 use crate::compile::rows::DEFAULT_TIER;
 use crate::model::compiled::{BLOCKED_SET, SELECTOR_SET, Table};
-use crate::model::io::Config;
 
 /// What follows the name of the policy's port group in the name of a row with the external id
 /// `np=<namespace>/<policy>[/<direction>]`.
@@ -40,14 +39,14 @@ pub(super) fn acl(row: &TaggedRow<'_>, holder: Holder<'_>) -> bool {
         && row.only(&["vendor", "parent"])
 }
 
-/// The rows of cluster-wide policies. Kube-OVN's stay in force until `--enable-anp` replaces them.
-pub(super) fn admin(config: &Config, table: Table, row: &TaggedRow<'_>, parent: Option<&str>) -> bool {
+/// The rows of cluster-wide policies. Weir's replace those of Kube-OVN.
+pub(super) fn admin(table: Table, row: &TaggedRow<'_>, parent: Option<&str>) -> bool {
     let marked =
         || names::ADMIN_POLICIES.iter().any(|(key, _)| row.id(key).is_some() && row.only(&["vendor", key]));
     let weirs = |group: &str| names::admin_policy(group).is_some();
     let last = || row.0.i64("tier").zip(row.0.i64("priority")) == Some(LAST);
     match table {
-        Table::PortGroup | Table::AddressSet => marked() && (config.enable_anp || weirs(row.name())),
+        Table::PortGroup | Table::AddressSet => marked(),
         Table::Acl => parent.is_some_and(|group| {
             row.is("parent", group) && (weirs(group) || (group.starts_with("node.") && last()))
         }),
