@@ -146,7 +146,7 @@ pub(super) fn rows(view: &dyn View, name: &str, spec: &SubnetSpec, facts: &mut F
     }
     if !spec.acls.is_empty() && spec.allow_ew_traffic {
         for net in nets(spec) {
-            for (direction, action) in [("from-lport", "allow"), (TO_PORT, exemption(view, "allow"))] {
+            for (direction, action) in [("from-lport", "allow"), (TO_PORT, EXEMPTION)] {
                 acls.push(Acl {
                     direction,
                     priority: WITHIN,
@@ -177,9 +177,7 @@ pub(super) fn rows(view: &dyn View, name: &str, spec: &SubnetSpec, facts: &mut F
 }
 
 /// The action that exempts inbound traffic from the subnet's drops, but not from a baseline policy's.
-fn exemption(view: &dyn View, allow: &'static str) -> &'static str {
-    if view.config().enable_anp { "pass" } else { allow }
-}
+const EXEMPTION: &str = "pass";
 
 fn nets(spec: &SubnetSpec) -> Vec<IpNet> {
     net::parse_dual_cidrs(&spec.cidr_block).unwrap_or_default().iter().collect()
@@ -200,8 +198,7 @@ fn make_private(view: &dyn View, spec: &SubnetSpec, acls: &mut Vec<Acl<'_>>) {
     }
     let own =
         |priority, matching, action| Acl { direction: TO_PORT, priority, matching, action, of_spec: false };
-    let allows =
-        admitted.into_iter().map(|matching| own(priority + 1, matching, exemption(view, "allow-related")));
+    let allows = admitted.into_iter().map(|matching| own(priority + 1, matching, EXEMPTION));
     acls.splice(..0, [own(priority, "ip".into(), "drop")].into_iter().chain(allows));
 }
 
