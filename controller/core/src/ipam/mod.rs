@@ -16,6 +16,7 @@ pub mod mac;
 #[cfg(test)]
 mod model;
 mod pool;
+mod prefixes;
 mod ranges;
 mod request;
 mod subnet;
@@ -24,10 +25,12 @@ mod tests;
 
 use crds::net::DualIps;
 use layout::SubnetLayout;
+pub(crate) use prefixes::Prefix;
+use prefixes::Prefixes;
 pub use ranges::Ranges;
 pub use request::{Choice, Error, Family, PoolRequest, Request, entry_of, pool_request};
 pub use subnet::PoolSpec;
-use subnet::SubnetPool;
+use subnet::{Plan, SubnetPool};
 
 /// Always `None`: every pod annotation is implemented.
 #[doc(hidden)]
@@ -48,6 +51,7 @@ pub struct Ipam {
     subnets: HashMap<Arc<str>, SubnetPool>,
     /// One allocation per port name.
     allocations: HashMap<Arc<str>, Arc<Allocation>>,
+    prefixes: Prefixes,
     /// Subnets whose usage changed since the last [`Ipam::take_changed`].
     changed: BTreeSet<Arc<str>>,
 }
@@ -224,13 +228,49 @@ impl Ipam {
     pub(crate) fn check(&self, request: &Request) -> Result<(), Error> {
         let mut error = Error::NoSubnet(request.subnets.join(", "));
         for pool in request.subnets.iter().filter_map(|name| self.subnets.get(name)) {
-            match pool.plan(request, None, self.seed) {
+            match self.plan(pool, request, None) {
                 Ok(_) => return Ok(()),
                 Err(e) if e.weight() > error.weight() => error = e,
                 Err(_) => {}
             }
         }
         Err(error)
+    }
+
+    /// Records the prefixes that one pod has given up, and those that it has now.
+    pub(crate) fn replace_prefixes(&mut self, old: &[Prefix], new: Vec<Prefix>) {
+        old.iter().for_each(|prefix| self.prefixes.remove(prefix));
+        new.into_iter().for_each(|prefix| self.prefixes.add(prefix));
+    }
+
+    /// Plans an allocation that every pod of the subnet can reach.
+    fn plan(
+        &self,
+        pool: &SubnetPool,
+        request: &Request,
+        current: Option<&Allocation>,
+    ) -> Result<Plan, Error> {
+        let is_inside = |port: &str, net: ipnet::IpNet| {
+            self.lease(port)
+                .is_some_and(|it| it.subnet == *pool.name() && it.ips().any(|ip| net.contains(&ip)))
+        };
+        let mut ends: BTreeMap<_, _> =
+            pool.cidrs().flat_map(|cidr| self.prefixes.former_ends(cidr, is_inside)).collect();
+        ends.retain(|ip, _| pool.holder(*ip).is_none());
+        if ends.is_empty() {
+            return pool.plan(request, current, self.seed);
+        }
+
+        let mut asked = request.v4.map(IpAddr::from).into_iter().chain(request.v6.map(IpAddr::from));
+        if let Some((address, prefix)) = asked.find_map(|ip| ends.get_key_value(&ip)) {
+            return Err(Error::Blocked(format!(
+                "pods of subnet {} that still have the prefix {prefix} cannot reach the requested address {address}; \
+                 recreate them, or request another address",
+                pool.name()
+            )));
+        }
+        let avoid = Arc::new(request.avoid.iter().chain(ends.keys()).copied().collect());
+        pool.plan(&Request { avoid, ..request.clone() }, current, self.seed)
     }
 
     /// The number of allocations in a subnet.
@@ -307,7 +347,7 @@ impl Ipam {
         for name in order {
             let Some(pool) = self.subnets.get(name) else { continue };
             let current = held.as_deref().filter(|l| l.subnet == *name);
-            match pool.plan(request, current, self.seed) {
+            match self.plan(pool, request, current) {
                 Ok(plan) => {
                     self.release(&request.port);
                     let Some(pool) = self.subnets.get_mut(name) else { continue };

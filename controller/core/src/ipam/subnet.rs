@@ -160,6 +160,10 @@ impl SubnetPool {
         &self.name
     }
 
+    pub(crate) fn cidrs(&self) -> impl Iterator<Item = ipnet::IpNet> {
+        [&self.v4, &self.v6].into_iter().flatten().map(|pool| pool.layout().cidr)
+    }
+
     pub(crate) fn set_router_mac(&mut self, mac: Option<Mac>) {
         self.router_mac = mac;
     }

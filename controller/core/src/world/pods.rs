@@ -2,11 +2,27 @@
 
 use std::sync::Arc;
 
-use crds::keys;
+use crds::{keys, names, net};
 
 use super::{ReadKey, Stored, World, backups, project};
+use crate::ipam::Prefix;
+use crate::model::config::Config;
 use crate::model::projected::PodView;
-use crate::model::watched::{Namespace, Pod};
+use crate::model::watched::{Meta, Namespace, Pod};
+
+/// The CIDRs with which the daemon has configured a pod's interfaces.
+fn prefixes(config: &Config, pod: &Meta, view: &PodView) -> Vec<Prefix> {
+    let base = view.machine(config).unwrap_or(&pod.name);
+    let mut prefixes = Vec::new();
+    for (key, text) in pod.annotations.iter() {
+        let Some(provider) = key.strip_suffix(".kubernetes.io/cidr") else { continue };
+        let port: Arc<str> = names::pod_port(base, &pod.namespace, provider).into();
+        prefixes.extend(
+            net::parse_dual_cidrs(text).unwrap_or_default().iter().map(|net| (net.trunc(), port.clone())),
+        );
+    }
+    prefixes
+}
 
 impl World {
     pub(super) fn set_pod(&mut self, unix_s: i64, pod: Arc<Pod>) {
@@ -26,6 +42,12 @@ impl World {
             self.graces.insert((at, namespace.clone(), name.clone()));
         }
         self.emit_security_change(&pod);
+        let former =
+            self.stored_pod(&namespace, &name).map(|it| prefixes(&self.config, &it.object.meta, &it.view));
+        let current = prefixes(&self.config, &pod.meta, &view);
+        if former.as_ref() != Some(&current) {
+            self.ipam.replace_prefixes(&former.unwrap_or_default(), current);
+        }
         let stored = self.stored_pod(&namespace, &name);
         if stored.is_some_and(|stored| backups::is_withdrawn(&stored.object.meta, &pod.meta)) {
             self.allocations.retry_refused();
@@ -55,6 +77,7 @@ impl World {
         if pods.is_empty() {
             self.pods.remove(namespace);
         }
+        self.ipam.replace_prefixes(&prefixes(&self.config, &stored.object.meta, &stored.view), Vec::new());
         if let Some(at) = stored.object.meta.deleting_at {
             self.graces.remove(&(at, namespace.clone(), name.clone()));
         }
@@ -75,6 +98,11 @@ impl World {
         let view = (namespace.meta.uid.clone(), namespace.meta.labels.clone());
         let old = self.namespaces.get(&name).map(|s| s.view.clone());
         let known = old.as_ref().is_some_and(|old| old.0 == view.0);
+        let pools = |it: &Namespace| it.meta.annotations.get(keys::IP_POOL).cloned();
+        if self.namespaces.get(&name).is_some_and(|old| pools(&old.object) != pools(&namespace)) {
+            // Restored pods wait for the blocks that it names.
+            self.allocations.retry_refused();
+        }
         if old.is_some_and(|old| *old == view) {
             if let Some(stored) = self.namespaces.get_mut(&name) {
                 stored.object = namespace;
