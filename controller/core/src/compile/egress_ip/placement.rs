@@ -23,8 +23,7 @@ pub(super) fn nodes(egress: &Egress<'_>, pool: &Pool<'_>) -> Outcome<Vec<Arc<str
     let is_eligible = |node: &&Arc<Node>| {
         pool_selects(&node.meta.labels)
             && egress.settings.nodes.matches(&node.meta.labels)
-            && !node.network_unavailable
-            && view.node(&node.meta.name).is_some_and(|node| node.ready)
+            && cluster::can_carry_traffic(view, node)
     };
     let mut eligible: Vec<_> =
         view.stores().linked::<Node>(links::layer2_nodes(subnet)).filter(is_eligible).collect();

@@ -9,6 +9,7 @@ use crds::net::DualIps;
 use super::Service;
 use super::pools::Pool;
 use crate::compile::layer2;
+use crate::compile::lookup::cluster;
 use crate::model::links::{self, Link};
 use crate::model::strings::digest;
 use crate::model::watched::{Node, Vip};
@@ -70,8 +71,7 @@ impl Service<'_> {
         let usable = |node: &&Arc<Node>| {
             selects(&node.meta.labels)
                 && !node.meta.labels.contains_key(EXCLUDED)
-                && !node.network_unavailable
-                && view.node(&node.meta.name).is_some_and(|node| node.ready)
+                && cluster::can_carry_traffic(view, node)
         };
         let mut nodes: Vec<_> =
             view.stores().linked::<Node>(link).filter(usable).map(|it| it.meta.name.clone()).collect();

@@ -46,13 +46,14 @@ pub(super) fn choose(link: &Link<'_>) -> Outcome<Host> {
     let selector = link.settings.node_selector.as_ref().map(Labels::from).unwrap_or_default();
     let current = address::node(view, link.vpc);
     let candidate = |name: &Arc<str>| {
-        let labels = &view.stores().named::<Node>(name)?.meta.labels;
+        let stored = view.stores().named::<Node>(name)?;
+        let labels = &stored.meta.labels;
         let selected = selector.matches(labels);
         let node = view.node(name).filter(|_| selected || current == Some(name))?;
         Some(Host {
             node: name.clone(),
             chassis: node.chassis.clone()?,
-            works: node.ready && !node.silent,
+            works: cluster::can_carry_traffic(view, stored) && !node.silent,
             central: cluster::runs_controllers(labels),
             selected,
         })

@@ -72,15 +72,16 @@ fn a_restored_vip_is_deleted_unless_its_vpc_can_return() {
     assert_quiet(&mut bench);
 }
 
-#[test]
-fn a_link_leaves_a_failed_node_and_stays_away() {
+#[rstest]
+#[case("Ready", ["False", "True"])]
+#[case("NetworkUnavailable", ["True", "False"])]
+fn a_link_leaves_a_failed_node_and_stays_away(#[case] condition: &str, #[case] states: [&str; 2]) {
     let (mut bench, _) = linked();
     let first = link_node(&bench);
-    for ready in ["False", "True"] {
-        bench.api.edit(
-            &cluster(Kind::Node, &first),
-            json!({ "status": { "conditions": [{ "type": "Ready", "status": ready }] } }),
-        );
+    for state in states {
+        let mut conditions = vec![json!({ "type": condition, "status": state })];
+        conditions.extend((condition != "Ready").then(|| json!({ "type": "Ready", "status": "True" })));
+        bench.api.edit(&cluster(Kind::Node, &first), json!({ "status": { "conditions": conditions } }));
         bench.pass(10_000);
         assert_ne!(link_node(&bench), first);
         assert_quiet(&mut bench);
@@ -150,8 +151,12 @@ fn the_dns_server_follows_the_labelled_coredns() {
 
     let rows = all_rows(&bench);
     assert!(rows.contains("10.96.0.53:53") && !rows.contains("10.96.0.99:53"), "{rows}");
-    let server = bench.api.names(Kind::Deployment).into_iter().find(|it| it.name.starts_with("weir-dns-"));
-    let server = bench.api.get(&server.unwrap()).unwrap();
+    let settings = json!({ "coredns-vip": "10.96.0.53", "nad-provider": "wan.kube-system.ovn", "k8s-service-host": "192.0.2.1" });
+    for (name, data) in [("vpc-dns-config", settings), ("vpc-dns-corefile", json!({}))] {
+        bench.api.create(&system(Kind::ConfigMap, name), json!({ "data": data })).unwrap();
+    }
+    create(&mut bench, Kind::VpcDns, "blue", json!({ "vpc": "blue", "subnet": "inside" }));
+    let server = bench.api.get(&system(Kind::Deployment, "vpc-dns-blue")).unwrap();
     assert_eq!(server["spec"]["template"]["spec"]["containers"][0]["image"], "hardened-coredns");
     assert_quiet(&mut bench);
 }
