@@ -224,7 +224,7 @@ impl World {
             self.allocations.queue(port);
         }
         let mut todo = std::mem::take(&mut self.allocations.todo);
-        todo.make_contiguous().sort_by_cached_key(|port| !self.published(port));
+        todo.make_contiguous().sort_by_cached_key(|port| backups::rank(self, port));
         self.allocations.todo = todo;
     }
 

@@ -78,6 +78,19 @@ pub(super) fn follow_network(
     }
 }
 
+/// Whether an IP object from a backup would hold a starting pod in the Subnet of a former TenantNetwork.
+pub(super) fn is_of_former_network(world: &World, port: &str, subnet: &str) -> bool {
+    let Some(Owner::Pod(namespace, name) | Owner::Attachment(namespace, name, _)) =
+        world.allocations.wanted.get(port)
+    else {
+        return false;
+    };
+    is_named_like_tenant_subnet(subnet)
+        && !world.allocations.has_row(port)
+        && world.stored_pod(namespace, name).is_some_and(|pod| is_starting(&pod.object))
+        && world.stores().abandonment(subnet).is_some()
+}
+
 /// Like [`replacement`], for a stored pod's port that has no address.
 pub(super) fn replacement_of_port(world: &World, port: &Arc<str>, owner: &Owner) -> Option<Replacement> {
     let (Owner::Pod(namespace, name) | Owner::Attachment(namespace, name, _)) = owner else { return None };
@@ -114,6 +127,9 @@ pub(super) fn replacement(world: &World, pod: &Pod, owner: &Owner, request: &Req
     let without_addresses = Request { v4: None, v6: None, ..without_mac.clone() };
     // But a routed namespace that has another block does not get its former one.
     let is_routed = request.subnets.iter().all(|subnet| routed::is_segment(subnet));
+    if is_routed && awaits_block(world, &meta.namespace) {
+        return None;
+    }
     let granted = if is_routed { &without_addresses } else { &without_mac };
     let RequestState::Demand(_) = world.admit(owner, demand(granted)) else { return None };
     let vip = meta.annotations.get(keys::VIP).map(|name| name.trim()).filter(|name| !name.is_empty());
@@ -149,6 +165,34 @@ pub(super) fn replacement(world: &World, pod: &Pod, owner: &Owner, request: &Req
         reason: ADDRESS_REPLACED,
         message: format!("the pod gets new addresses instead of its former ones: {error}"),
     })
+}
+
+/// Whether a restored namespace names a block that it does not have yet. Its unit corrects the annotation once it has
+/// all that it can get.
+fn awaits_block(world: &World, namespace: &Arc<str>) -> bool {
+    let named = world.namespaces.get(namespace).and_then(|it| it.object.meta.annotations.get(keys::IP_POOL));
+    let own = world.namespace_pools(namespace);
+    let mut blocks =
+        named.into_iter().flat_map(|names| names.split(',')).filter(|it| routed::segment_of(it).is_some());
+    blocks.any(|block| own.iter().all(|pool| **pool != *block))
+}
+
+/// The order in which waiting ports are served. Those that name their addresses go first, so that no other takes them.
+pub(super) fn rank(world: &World, port: &str) -> u8 {
+    let names_address = match world.allocations.wanted.get(port) {
+        Some(Owner::Vip(name)) => world
+            .vips
+            .objects
+            .get(name)
+            .is_some_and(|it| !it.spec.v4_ip.is_empty() || !it.spec.v6_ip.is_empty()),
+        Some(Owner::Eip(name)) => world
+            .eips
+            .objects
+            .get(name)
+            .is_some_and(|it| !it.spec.v4_ip.is_empty() || !it.spec.v6_ip.is_empty()),
+        _ => false,
+    };
+    if world.published(port) { 0 } else { 2 - u8::from(names_address) }
 }
 
 fn demand(request: &Request) -> Box<Demand> {

@@ -190,7 +190,11 @@ impl World {
         } else {
             self.terminating_subnets.remove(&name);
         }
+        let provider = view.spec.provider.clone();
         self.subnet_views.set(&name, Some(Arc::new(view)));
+        if old.is_none_or(|old| old.spec.provider != provider) {
+            self.rename_waiting_vips(&name);
+        }
         self.project_gateway(&name);
         self.want_u2o(&name, old);
         self.want_querier(&name);

@@ -16,7 +16,10 @@ impl World {
         let name = ip.meta.name.clone();
         self.note_record(&ip);
         self.note_holder(&ip.spec.subnet);
-        self.ips.insert(name.clone(), ip.clone());
+        let old = self.ips.insert(name.clone(), ip.clone());
+        if let Some(old) = old.filter(|old| old.spec.subnet != ip.spec.subnet) {
+            self.note_holder(&old.spec.subnet);
+        }
         self.note_vm_record(&ip);
         self.allocations.changed(name);
     }

@@ -9,7 +9,7 @@ use crds::{keys, net};
 use super::allocations::Owner;
 use super::ip_requests::{Demand, RequestState};
 use super::standby::Unconfirmed;
-use super::{ReadKey, World, attachments, retain};
+use super::{ReadKey, World, attachments, backups, retain};
 use crate::ipam::{Family, Request, mac};
 use crate::model::projected::Allocation;
 use crate::model::watched::{Ip, Meta};
@@ -144,7 +144,7 @@ impl World {
         let mut todo = std::mem::take(&mut self.allocations.todo);
         todo.make_contiguous().sort_by_cached_key(|port| {
             let reserved = self.ips.get(port).is_some_and(|ip| self.unserved(ip));
-            (!reserved, super::backups::rank(self, port), port.clone())
+            (!reserved, backups::rank(self, port), port.clone())
         });
         self.allocations.todo = todo;
         self.choose_again();
@@ -189,7 +189,7 @@ impl World {
     pub(super) fn of_ip(&self, ip: &Ip) -> Option<Allocation> {
         let spec = &ip.spec;
         let port = ip.meta.name.clone();
-        if self.unserved(ip) {
+        if self.unserved(ip) || backups::is_of_former_network(self, &port, &spec.subnet) {
             return None;
         }
         let owner = self.served(&port);

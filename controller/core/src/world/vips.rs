@@ -131,6 +131,22 @@ impl World {
         names::pod_port(&vip.meta.name, &vip.spec.namespace, &provider).into()
     }
 
+    /// Gives the Vips that came before their subnet the port names of its provider.
+    pub(super) fn rename_waiting_vips(&mut self, subnet: &str) {
+        let is_misnamed = |vip: &&Arc<Vip>| {
+            let port = self.vips.views.get(&vip.meta.name).map(|view| &view.port);
+            subnet_of(vip) == subnet
+                && port.is_some_and(|it| *it != self.vip_port(vip) && self.ipam.lease(it).is_none())
+        };
+        let names: Vec<_> =
+            self.vips.objects.values().filter(is_misnamed).map(|vip| vip.meta.name.clone()).collect();
+
+        for name in names {
+            self.want_vip(&name);
+            self.project_vip(&name);
+        }
+    }
+
     fn want_vip(&mut self, name: &Arc<str>) {
         let port = self.vips.objects.get(name).map(|vip| self.vip_port(vip));
         let old = self.vips.views.get(name).map(|view| view.port.clone());

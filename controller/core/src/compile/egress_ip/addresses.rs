@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::keys;
-use crds::net::Family;
+use crds::net::{self, Family};
 use serde_json::json;
 
 use super::Egress;
@@ -38,6 +38,8 @@ pub(super) struct Addresses<'a> {
     probers: Vec<Arc<str>>,
     /// Whether those in effect are what the spec asks for.
     pub(super) outcome: Outcome,
+    /// Why it does not get an address that it had.
+    pub(super) replaced: Vec<String>,
 }
 
 impl<'a> Addresses<'a> {
@@ -46,7 +48,8 @@ impl<'a> Addresses<'a> {
         let mut all: Vec<_> = existing.iter().filter(|address| address.in_effect).cloned().collect();
         let mut probers = Vec::new();
 
-        let outcome = wanted(egress, &existing).and_then(|wanted| {
+        let mut replaced = Vec::new();
+        let outcome = wanted(egress, &existing, &mut replaced).and_then(|wanted| {
             let new: Vec<_> = wanted.iter().filter(|address| !address.in_effect).collect();
             all.extend(new.iter().copied().cloned());
             for address in &new {
@@ -65,7 +68,7 @@ impl<'a> Addresses<'a> {
             all = wanted.into_iter().map(|address| Address { in_effect: true, ..address }).collect();
             Ok(())
         });
-        Self { all, probers, outcome }
+        Self { all, probers, outcome, replaced }
     }
 
     fn in_effect(&self) -> impl Iterator<Item = &Address<'a>> {
@@ -153,7 +156,11 @@ fn existing<'a>(egress: &Egress<'a>) -> Vec<Address<'a>> {
 }
 
 /// One address for each family that both the pool and the cluster have.
-fn wanted<'a>(egress: &Egress<'a>, existing: &[Address<'a>]) -> Outcome<Vec<Address<'a>>> {
+fn wanted<'a>(
+    egress: &Egress<'a>,
+    existing: &[Address<'a>],
+    replaced: &mut Vec<String>,
+) -> Outcome<Vec<Address<'a>>> {
     let pool = named_pool(egress)?;
     let join = steering::cidrs(egress.view, &egress.view.config().node_switch);
 
@@ -174,6 +181,9 @@ fn wanted<'a>(egress: &Egress<'a>, existing: &[Address<'a>]) -> Outcome<Vec<Addr
         });
         wanted.push(match suitable.max_by_key(|address| address.in_effect) {
             Some(address) => address.clone(),
+            None if requested.is_none() && existing.iter().all(|address| address.family != family) => {
+                request_former(egress, &pool, family, replaced)?
+            }
             None => request(egress, &pool, family, requested)?,
         });
     }
@@ -200,6 +210,42 @@ fn named_pool<'a>(egress: &Egress<'a>) -> Outcome<Pool<'a>> {
         ));
     }
     Ok(pool)
+}
+
+/// Asks for the address in the annotation, which a backup keeps, or else for any.
+fn request_former<'a>(
+    egress: &Egress<'a>,
+    pool: &Pool<'a>,
+    family: Family,
+    replaced: &mut Vec<String>,
+) -> Outcome<Address<'a>> {
+    let recorded =
+        egress.meta.annotations.get(keys::EGRESS_ASSIGNED).and_then(|it| net::parse_dual_ips(it).ok());
+    let Some(former) = recorded.and_then(|ips| ips.iter().find(|ip| Family::of(ip) == family)) else {
+        return request(egress, pool, family, None);
+    };
+
+    // The Vip of a deleted namesake may still hold it.
+    let holder = egress.view.holder(&pool.subnet_name, former);
+    let is_held = |name: &String| {
+        egress.view.vip(name).is_some_and(|vip| vip.deleting && holder.as_ref() == Some(&vip.port))
+    };
+    if vip_names(egress, family).iter().any(is_held) {
+        return pending(format!("its former address {former} is still being released"));
+    }
+
+    match request(egress, pool, family, Some(former)) {
+        Err(problem) if !problem.is_pending() => {
+            let other = request(egress, pool, family, None)?;
+            replaced.push(format!(
+                "it gets another address instead of its former one: {}; to return to {former}, free it and set \
+                 spec.egressIPs",
+                problem.message
+            ));
+            Ok(other)
+        }
+        outcome => outcome,
+    }
 }
 
 fn request<'a>(

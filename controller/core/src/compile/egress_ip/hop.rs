@@ -10,9 +10,10 @@ use serde_json::json;
 
 use super::{Egress, VIP_PREFIX, addresses};
 use crate::compile::generated::Generated;
-use crate::compile::report::{self, Outcome};
+use crate::compile::report::{self, Outcome, pending};
+use crate::compile::rows;
 use crate::compile::view::View;
-use crate::model::compiled::{Facts, Kind, ObjectRef};
+use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 use crate::model::links::Link;
 use crate::model::projected::Allocation;
 use crate::model::watched::Vip;
@@ -28,6 +29,17 @@ pub(super) fn allocate(
     facts: &mut Facts,
 ) -> Outcome<Arc<Allocation>> {
     let name = egress.vip_name(SUFFIX);
+    let object = ObjectRef::cluster(Kind::Vip, name.as_str());
+    // One from a backup asks for its former address, which a node may have now. Any other serves as well.
+    if let Some(vip) = egress.view.stores().named::<Vip>(&name)
+        && !(vip.spec.v4_ip.is_empty() && vip.spec.v6_ip.is_empty())
+        && vip.meta.annotations.contains_key(keys::APPLIED_HASH)
+        && addresses::allocation(egress.view, &name).is_err_and(|problem| !problem.is_pending())
+    {
+        rows::kube(facts, &object, &vip.meta.uid, Gate::Now, Fields::Absent);
+        return pending(format!("replacing {object}"));
+    }
+
     let annotations = json!({
         keys::EGRESS_IP: egress.meta.name,
         keys::EGRESS_NODE: report::text(nodes.first()),
@@ -38,7 +50,7 @@ pub(super) fn allocate(
         "spec": { "subnet": egress.view.config().node_switch },
     });
 
-    generated.apply(facts, ObjectRef::cluster(Kind::Vip, name.as_str()), body)?;
+    generated.apply(facts, object, body)?;
     addresses::allocation(egress.view, &name)
 }
 

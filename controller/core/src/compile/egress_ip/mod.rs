@@ -17,6 +17,7 @@ mod policies;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use crds::keys;
 use serde_json::json;
 
 use self::addresses::Addresses;
@@ -24,8 +25,9 @@ use super::generated::Generated;
 use super::report::{self, Outcome, invalid};
 use super::rows;
 use crate::compile::view::View;
-use crate::model::compiled::{Facts, Fields, Gate, Kind};
+use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 use crate::model::egress_ip::EgressSettings;
+use crate::model::reasons::ADDRESS_REPLACED;
 use crate::model::validate::accepted::{self, STAYS_IN_EFFECT};
 use crate::model::watched::{EgressIp, Meta};
 
@@ -90,6 +92,20 @@ pub(super) fn compile(view: &dyn View, object: &EgressIp, facts: &mut Facts) {
     report::status(facts, object, &outcome, status);
 }
 
+/// Repeats the addresses in an annotation, since a backup drops the status.
+fn record(egress: &Egress<'_>, addresses: &Addresses<'_>, facts: &mut Facts) {
+    let object = ObjectRef::cluster(Kind::EGRESS_IP, egress.meta.name.clone());
+    for message in &addresses.replaced {
+        rows::warning(facts, &object, &egress.meta.uid, ADDRESS_REPLACED, message);
+    }
+
+    if addresses.outcome.is_ok() {
+        let ips: Vec<_> = addresses.ips().iter().map(IpAddr::to_string).collect();
+        let fields = Fields::Annotations([(keys::EGRESS_ASSIGNED.into(), Some(ips.join(",").into()))].into());
+        rows::kube(facts, &object, &egress.meta.uid, Gate::Now, fields);
+    }
+}
+
 /// States the Vips, and fills in what works in spite of any problem.
 fn serve(
     egress: &Egress<'_>,
@@ -108,6 +124,7 @@ fn serve(
     generated.prune(facts);
 
     served.ips = addresses.ips();
+    record(egress, &addresses, facts);
     served.node = nodes.first().cloned();
     if served.node.is_some() {
         let has_address = |hop: &IpAddr| served.ips.iter().any(|ip| ip.is_ipv4() == hop.is_ipv4());

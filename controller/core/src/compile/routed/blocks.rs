@@ -43,22 +43,14 @@ pub(in crate::compile) fn is_foreign(view: &dyn View, namespace: &Arc<str>, allo
 pub(super) fn claim(view: &dyn View, settings: &Settings<'_>, namespace: &Meta, facts: &mut Facts) {
     let segments: Vec<_> = Segment::all(view).filter(|it| it.is_served && settings.covers(it)).collect();
 
-    // A namespace from a backup names its former blocks.
-    let former = namespace.annotations.get(keys::IP_POOL).into_iter().flat_map(|names| names.split(','));
-    let former = former.filter_map(|pool| {
-        let (name, number) = pool.rsplit_once('.')?;
-        let segment = segments.iter().find(|segment| **segment.name() == *name)?;
-        let number = number.parse().ok().filter(|number| (1..=segment.capacity()).contains(number))?;
-        Some((segment, number))
-    });
     // Namespaces that arrive together start at different blocks.
     let start = usize::from_str_radix(&digest(&namespace.name)[..4], 16).unwrap_or_default();
-    let others = segments.iter().flat_map(|segment| {
+    let candidates = segments.iter().flat_map(|segment| {
         let capacity = segment.capacity();
         (0..capacity).map(move |step| (segment, 1 + (start + step) % capacity))
     });
 
-    for (segment, number) in former.chain(others) {
+    for (segment, number) in candidates {
         let name = format!("{}.{number}", segment.name());
         if view.ippool(&name).is_none() {
             return create(&name, segment, number, &namespace.name, facts);
@@ -66,7 +58,7 @@ pub(super) fn claim(view: &dyn View, settings: &Settings<'_>, namespace: &Meta, 
     }
 }
 
-fn create(name: &str, segment: &Segment<'_>, number: usize, namespace: &str, facts: &mut Facts) {
+pub(super) fn create(name: &str, segment: &Segment<'_>, number: usize, namespace: &str, facts: &mut Facts) {
     let spec = IpPoolSpec {
         subnet: segment.name().to_string(),
         namespaces: vec![namespace.to_owned()],

@@ -10,8 +10,8 @@ use super::settings::{self, Settings};
 use super::{dns, ranges, shared};
 use crate::compile::lookup::services;
 use crate::compile::report::{self, Outcome, pending, problem};
-use crate::compile::rows;
 use crate::compile::view::View;
+use crate::compile::{cluster_dns, rows};
 use crate::model::compiled::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
 use crate::model::strings::digest;
 use crate::model::watched::TenantNetworkClass;
@@ -22,7 +22,7 @@ pub(in crate::compile) fn compile(view: &dyn View, class: &TenantNetworkClass, f
 
     let mut record = Record::default();
     record.settings = settings.routed.clone();
-    record.nameservers = dns::nameservers(view);
+    record.nameservers = cluster_dns::nameservers(view);
     record.service_cidrs = services::cidrs(view).into_iter().collect();
     let record = json!(record).to_string();
 
@@ -53,6 +53,17 @@ fn add_segment(view: &dyn View, settings: &Settings<'_>, record: &str, facts: &m
         );
     };
 
+    pending(format!("creating Subnet {}", create_segment(view, settings, &nets, record, facts)))
+}
+
+/// Returns its name.
+pub(super) fn create_segment(
+    view: &dyn View,
+    settings: &Settings<'_>,
+    nets: &[IpNet],
+    record: &str,
+    facts: &mut Facts,
+) -> String {
     let class = &settings.class.meta.name;
     let cidrs = nets.iter().map(IpNet::to_string).collect::<Vec<_>>().join(",");
     let name = SegmentName::format(class, settings.block_bits, &digest(&cidrs));
@@ -71,7 +82,7 @@ fn add_segment(view: &dyn View, settings: &Settings<'_>, record: &str, facts: &m
 
     let object = ObjectRef::cluster(Kind::Subnet, &*name);
     facts.kube.push(KubeFact { object, uid: None, gate: Gate::Now, fields: Fields::Created(body) });
-    pending(format!("creating Subnet {name}"))
+    name
 }
 
 /// Deletes a segment that has no blocks and will get none.

@@ -8,7 +8,7 @@ use crds::routed;
 use super::isolation::{self, GRANT};
 use super::segment::Segment;
 use super::settings::Settings;
-use super::{blocks, dns};
+use super::{blocks, dns, former};
 use crate::compile::acl::{Addresses, Direction, Rule};
 use crate::compile::service_link::clients;
 use crate::compile::view::View;
@@ -17,13 +17,13 @@ use crate::model::compiled::{Facts, Kind};
 use crate::model::isolation::RESTRICTED;
 use crate::model::watched::{IpPool, Namespace};
 
-/// Returns whether the namespace waits for its first block.
+/// Returns whether the namespace waits for its first block, or for one that it had before a restore.
 pub(in crate::compile) fn compile(view: &dyn View, name: &Arc<str>, facts: &mut Facts) -> bool {
     let stores = view.stores();
     let mut own = blocks::of(view, name);
     connect(view, name, &own, facts);
 
-    let Some(class) = stores.class(name) else { return false };
+    let Some(class) = stores.class(name) else { return former::awaits_class(view, name) };
     let Some(settings) = Settings::of(view, class) else { return false };
     let Some(namespace) = stores.named::<Namespace>(name) else { return false };
     let mut warn = |message: String| {
@@ -50,17 +50,22 @@ pub(in crate::compile) fn compile(view: &dyn View, name: &Arc<str>, facts: &mut 
     if let Ok(settings) = settings
         && namespace.meta.deleting_at.is_none()
         && report::readable(view, &[Kind::IpPool]).is_ok()
-        && needs_block(view, &settings, &own)
+        // The first pod's first lookup must succeed.
+        && !(own.is_empty() && dns::state(view).is_err_and(|problem| problem.is_pending()))
     {
-        blocks::claim(view, &settings, &namespace.meta, facts);
+        if former::reclaim(view, &settings, &namespace.meta, facts) {
+            return true;
+        }
+        if needs_block(view, &settings, &own) {
+            blocks::claim(view, &settings, &namespace.meta, facts);
+        }
     }
     own.is_empty()
 }
 
 fn needs_block(view: &dyn View, settings: &Settings<'_>, own: &[&Arc<IpPool>]) -> bool {
     if own.is_empty() {
-        // The first pod's first lookup must succeed.
-        return !dns::state(view).is_err_and(|problem| problem.is_pending());
+        return true;
     }
 
     let mut used = 0;

@@ -5,16 +5,18 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use crds::keys;
 use crds::net::Family;
 
 use super::Service;
-use super::load_balancer::{NOT_ALLOCATED, dual};
+use super::load_balancer::{Choice, NOT_ALLOCATED, dual};
 use super::pools::Pool;
 use crate::compile::report::{Outcome, problem};
 use crate::compile::rows;
 use crate::model::compiled::{Fields, Gate};
 use crate::model::links::Link;
 use crate::model::owner::GeneratedFor;
+use crate::model::reasons::ADDRESS_REPLACED;
 use crate::model::watched::{ASSIGNED_ADDRESSES, Ingress, LoadBalancer, Vip};
 
 impl Service<'_> {
@@ -47,6 +49,23 @@ impl Service<'_> {
         match self.former(asked).into_iter().find(is_awaited) {
             Some(ip) => problem(NOT_ALLOCATED, format!("its former address {ip} is still being released")),
             None => Ok(()),
+        }
+    }
+
+    /// Reports the recorded addresses that the Service is about to lose, unless it asks for others.
+    pub(super) fn report_replaced(&mut self, asked: &LoadBalancer, choice: &Choice<'_>) {
+        let is_lost = |ip: &IpAddr| {
+            asked.ips.is_empty()
+                && choice.pool.has(Family::of(ip))
+                && choice.ips.iter().all(|kept| kept != *ip)
+        };
+        for ip in self.former(asked).into_iter().filter(is_lost) {
+            let message = format!(
+                "the Service gets another address, since its former one, {ip}, is taken or in no pool that it may use; \
+                 to return to it, correct that and set the annotation {}",
+                keys::LOAD_BALANCER_IPS
+            );
+            self.report(ADDRESS_REPLACED, &message);
         }
     }
 

@@ -133,6 +133,7 @@ impl<'a> Service<'a> {
                 let announcers =
                     home.map(|(vpc, _)| self.announcers(vpc, &choice.pool, choice.ips)).unwrap_or_default();
                 self.state_vip(meta, &reference, &choice, &announcers);
+                self.report_replaced(asked, &choice);
                 if let Some(AllocationStatus::Refused(_, message)) = state.map(|vip| view.lease(&vip.port)) {
                     self.report(NOT_ALLOCATED, &message);
                 }

@@ -38,9 +38,12 @@ pub(super) fn allocate(
     }
     keep(vpc, node(view, vpc).map_or("", |node| node), &Served::default(), generated, facts)?;
     match vip.map(|vip| view.lease(&vip.port)) {
-        Some(AllocationStatus::Refused(reason, message)) => {
-            problem(&reason, format!("Vip {name}: {message}"))
-        }
+        Some(AllocationStatus::Refused(reason, message)) => problem(
+            &reason,
+            format!(
+                "Vip {name}: {message}; if it is from a backup, deleting it gives the link another address"
+            ),
+        ),
         _ => pending("allocating the address of its service link"),
     }
 }

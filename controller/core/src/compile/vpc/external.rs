@@ -10,7 +10,7 @@ use ovsdb::Value;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use super::super::{bandwidth, mtu, rows, service_link, subnet};
+use super::super::{bandwidth, mtu, router_addresses, rows, service_link, subnet};
 use super::routes::Route;
 use crate::compile::view::View;
 use crate::model::compiled::{Column, Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
@@ -50,6 +50,7 @@ pub(crate) fn wants(view: &dyn View, name: &str, vpc: &VpcView) -> BTreeSet<Arc<
 pub(super) fn rows(view: &dyn View, router: &Arc<str>, vpc: &VpcView, facts: &mut Facts) -> Outcome {
     let mut outcome = Outcome::default();
     let wanted = wants(view, router, vpc);
+    router_addresses::record_vpc(view, (router, &vpc.uid), wanted.iter(), facts);
     if wanted.is_empty() {
         if vpc.spec.enable_bfd && !vpc.deleting {
             outcome.missing.push("enableBfd requires an external network; set enableExternal".into());
@@ -116,7 +117,7 @@ fn connect(
 ) -> Result<Option<String>, Option<String>> {
     let external = network(view, name).map_err(Some)?;
     let port = names::router_port(router, name);
-    create(router, vpc, name, &port, facts);
+    create(view, router, vpc, name, &port, facts);
     let allocation = address(view, name, &port)?;
     let nets = net::parse_dual_cidrs(&external.spec.cidr_block).unwrap_or_default();
     let Some(first) = hosts.first() else { return Err(None) };
@@ -196,15 +197,20 @@ fn network(view: &dyn View, name: &Arc<str>) -> Result<Arc<SubnetView>, String> 
 }
 
 /// Creates the OvnEip if it is missing. It is never updated.
-fn create(router: &Arc<str>, vpc: &VpcView, name: &Arc<str>, eip: &str, facts: &mut Facts) {
+fn create(view: &dyn View, router: &Arc<str>, vpc: &VpcView, name: &Arc<str>, eip: &str, facts: &mut Facts) {
     let owner =
         json!([{ "apiVersion": crds::API_VERSION, "kind": "Vpc", "name": &**router, "uid": &*vpc.uid }]);
-    let body = json!({
+    let mut body = json!({
         "apiVersion": crds::API_VERSION,
         "kind": "OvnEip",
         "metadata": { "name": eip, "finalizers": [keys::FINALIZER], "ownerReferences": owner },
         "spec": { "externalSubnet": &**name, "type": EipType::RouterPort.name() },
     });
+    if view.ovn_eip(eip).is_none() {
+        for ip in router_addresses::reclaim(view, router, name, facts).iter() {
+            body["spec"][if ip.is_ipv4() { "v4Ip" } else { "v6Ip" }] = json!(ip);
+        }
+    }
     let object = ObjectRef::cluster(Kind::OvnEip, eip);
     facts.kube.push(KubeFact { object, uid: None, gate: Gate::Now, fields: Fields::Created(body) });
 }

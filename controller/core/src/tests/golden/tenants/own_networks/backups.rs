@@ -30,6 +30,7 @@ fn place(bench: &Bench, network: &ObjectRef, address: &str) -> Option<(String, S
 #[case::pod_first(&[Kind::Pod, Kind::TENANT_NETWORK])]
 #[case::network_first(&[Kind::TENANT_NETWORK, Kind::Pod])]
 #[case::with_generated_objects(&[Kind::Vpc, Kind::Subnet, Kind::Ip, Kind::Pod, Kind::TENANT_NETWORK])]
+#[case::ip_after_the_pod(&[Kind::Vpc, Kind::Subnet, Kind::Pod, Kind::Ip, Kind::TENANT_NETWORK])]
 #[case::generated_objects_last(&[Kind::TENANT_NETWORK, Kind::Pod, Kind::Subnet, Kind::Vpc])]
 fn a_pod_returns_to_its_network_with_its_address(
     #[case] order: &[Kind],
