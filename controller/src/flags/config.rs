@@ -9,6 +9,7 @@ pub(super) const TYPE: &str = "OVS_DATAPATH_TYPE";
 pub(super) const MTU: &str = "OVERLAY_MTU";
 pub(super) const SAMPLE_PERCENT: &str = "WEIR_FLOW_SAMPLE_PERCENT";
 pub(super) const PREVIOUS_POD_CIDRS: &str = "WEIR_PREVIOUS_POD_CIDRS";
+const CLUSTER_DNS: &str = "WEIR_CLUSTER_DNS";
 const PULL_SECRETS: &str = "WEIR_IMAGE_PULL_SECRETS";
 
 impl Flags {
@@ -22,6 +23,12 @@ impl Flags {
             let error =
                 |_| invalid("--previous-pod-cidrs", format!("`{text}` is not a CIDR"), "give ADDRESS/LENGTH");
             config.previous_pod_cidrs.push(text.parse().map_err(error)?);
+        }
+        for text in crds::spelling::entries(&env(CLUSTER_DNS).unwrap_or_default()) {
+            let error = |_| {
+                invalid(CLUSTER_DNS, format!("`{text}` is not an IP address"), "correct agent.clusterDNS")
+            };
+            config.nameservers.push(text.parse().map_err(error)?);
         }
         config.provider_pools = self.values.enable_lb_svc;
         let pull_secrets = env(PULL_SECRETS).unwrap_or_default();

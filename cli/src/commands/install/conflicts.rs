@@ -152,13 +152,6 @@ fn nodes(found: &Found, findings: &mut Findings) {
 
 /// What a TenantNetworkClass or its users must take into account.
 fn tenants(found: &Found, findings: &mut Findings) {
-    let mut domains = found.surveys.values().flat_map(|survey| survey.all("domain"));
-    if let Some(domain) = domains.find(|domain| *domain != "cluster.local") {
-        findings.warnings.push(format!(
-            "the cluster's domain is {domain}; set serviceLink.dns.clusterDomain in your classes"
-        ));
-    }
-
     let is_disabled = found.server_option("--egress-selector-mode").iter().any(|mode| mode == "disabled");
     if found.server_arguments().is_some() && !is_disabled {
         findings.warnings.push(format!(

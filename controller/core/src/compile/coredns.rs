@@ -1,4 +1,4 @@
-//! What the CoreDNS Deployments of a VpcDns and of a service link have in common.
+//! The parts of a CoreDNS Deployment.
 
 use serde_json::{Value, json};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crds::keys;
 
-use super::{meters, policy, restricted, routed, rows};
+use super::{aliases, meters, policy, restricted, routed, rows};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 
@@ -14,6 +14,8 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let Some(namespace) = view.namespace(name) else { return facts };
     let object = ObjectRef::cluster(Kind::Namespace, name.clone());
     restricted::check_namespace(view, &object, &namespace, &mut facts);
+    aliases::publish(view, &object, &namespace, &mut facts);
+    super::router_addresses::record_namespace(view, &object, &namespace, &mut facts);
     policy::isolate_refused(view, name, &mut facts);
     if view.stores().is_restricted(name) {
         meters::log(view, "namespace", name, &mut facts);

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use crds::{keys, net};
 use ipnet::IpNet;
@@ -10,12 +11,15 @@ use serde_json::{Value, json};
 
 use super::generated::{self, Generated};
 use super::report::{self, Outcome, conflict, found, invalid, pending, problem};
-use super::{coredns, rows, steering};
+use super::service_link::settings::is_label;
+use super::{coredns, corefile, rows, steering};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::links::Link;
 use crate::model::validate::summary;
-use crate::model::watched::{ConfigMap, DNS_SETTINGS, Nad, Parsed, ServiceSpec, VpcDns};
+use crate::model::watched::{
+    COREFILE, ConfigMap, DNS_SETTINGS, LONGEST_COREFILE, Nad, Namespace, Parsed, ServiceSpec, VpcDns,
+};
 
 /// The keys of the settings. `nad-name` repeats a part of `nad-provider`.
 const SETTINGS: [&str; 7] = [
@@ -27,6 +31,9 @@ const SETTINGS: [&str; 7] = [
     "nad-name",
     "nad-provider",
 ];
+
+/// The file with the `namespaces` of the VPC, in the pods.
+const NAMESPACES_FILE: &str = "/etc/vpc-dns/namespaces";
 
 pub(super) fn compile(view: &dyn View, dns: &VpcDns, facts: &mut Facts) {
     let active = generate(view, dns, facts);
@@ -83,7 +90,12 @@ fn generate(view: &dyn View, dns: &VpcDns, facts: &mut Facts) -> Outcome<String>
         return invalid(format!("Subnet {} is not in Vpc {}", spec.subnet, spec.vpc));
     }
     let corefile = if spec.corefile.is_empty() { "vpc-dns-corefile" } else { &spec.corefile };
-    config_map(corefile)?;
+    let written = config_map(corefile)?.spec.get(COREFILE);
+    if written.is_some_and(String::is_empty) {
+        return invalid(format!(
+            "the Corefile in ConfigMap {namespace}/{corefile} must have 1 to {LONGEST_COREFILE} bytes"
+        ));
+    }
     let image: &str = match super::cluster_dns::image(view) {
         Some(of_cluster) => settings.get("coredns-image").map_or(of_cluster, |image| image),
         None => setting("coredns-image")?,
@@ -92,10 +104,19 @@ fn generate(view: &dyn View, dns: &VpcDns, facts: &mut Facts) -> Outcome<String>
         true => (attached(view, spec)?, json!([])),
         false => with_api_interface(view, settings, setting("nad-provider")?, &spec.subnet)?,
     };
-    annotations[keys::DNS_NAMESPACES] = format!("namespaces {}\n", namespaces(view, &spec.vpc)).into();
+    // No namespace can have the name `_`, and CoreDNS takes an empty list for all.
+    let names = Some(namespaces(view, &spec.vpc).join(" ")).filter(|names| !names.is_empty());
+    annotations[keys::DNS_NAMESPACES] = format!("namespaces {}\n", names.as_deref().unwrap_or("_")).into();
 
     let name = format!("vpc-dns-{}", dns.meta.name);
     generated::check_name(&name, 59)?;
+    let mut corefile = corefile.to_owned();
+    if let Some(text) = written.and_then(|text| confined(text)) {
+        corefile = format!("{name}.corefile");
+        let copy = ObjectRef::namespaced(Kind::ConfigMap, namespace.clone(), &*corefile);
+        generated.apply(facts, copy, json!({ "data": { COREFILE: text } }))?;
+    }
+
     let ports = [("dns", 53, "UDP"), ("dns-tcp", 53, "TCP"), ("metrics", 9153, "TCP")];
     let labels = json!({ keys::VPC_DNS_LABEL: "true" });
     let rule = json!({
@@ -199,19 +220,40 @@ fn attached(view: &dyn View, spec: &crds::VpcDnsSpec) -> Outcome<Value> {
     }))
 }
 
-/// The namespaces that the Vpc or its Subnets list, as words of a Corefile. Without any it is a name that no
-/// namespace can have.
-pub(super) fn namespaces(view: &dyn View, vpc: &str) -> String {
-    let listed = view.stores().vpc_namespaces(vpc).cloned().unwrap_or_else(|| {
+/// A Corefile whose `kubernetes` directives answer only for the VPC's namespaces; `None` if each has its limit already.
+fn confined(written: &str) -> Option<String> {
+    let is_limit = |word: &&str| ["namespaces", "namespace_labels", NAMESPACES_FILE].contains(word);
+    let import = format!("\n        import {NAMESPACES_FILE}\n");
+
+    let mut text = written.to_owned();
+    for directive in corefile::directives(written, "kubernetes").into_iter().rev() {
+        match directive.block {
+            Some(words) if words.iter().any(is_limit) => {}
+            Some(_) => text.insert_str(directive.end, &import),
+            None => text.insert_str(directive.end, &format!(" {{{import}    }}\n")),
+        }
+    }
+    (text != written).then_some(text)
+}
+
+/// The namespaces that a Vpc lists. If it lists none, those that its Subnets list, or that use one of them.
+pub(super) fn namespaces(view: &dyn View, vpc: &str) -> Vec<String> {
+    let stores = view.stores();
+    let names = stores.vpc_namespaces(vpc).cloned().unwrap_or_else(|| {
         let subnets = view.vpc_subnets(vpc);
-        BTreeSet::from_iter(
-            subnets.iter().filter_map(|name| view.subnet(name)).flat_map(|it| it.spec.namespaces.clone()),
-        )
+        let listed =
+            subnets.iter().filter_map(|name| view.subnet(name)).flat_map(|it| it.spec.namespaces.clone());
+
+        // The DNS servers and gateways of all VPCs run in Weir's namespace.
+        let has_pods = |name: &Arc<str>| {
+            *name != view.config().namespace && stores.subnets_in_use(name).any(|it| subnets.contains(it))
+        };
+        let is_bound = |name: &Arc<str>| view.namespace_subnets(name).iter().any(|it| subnets.contains(it));
+        let users =
+            stores.list::<Namespace>().map(|it| &it.meta.name).filter(|it| is_bound(it) || has_pods(it));
+        listed.chain(users.map(ToString::to_string)).collect::<BTreeSet<_>>()
     });
-    let is_name =
-        |name: &String| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
-    let names: Vec<String> = listed.into_iter().filter(is_name).collect();
-    if names.is_empty() { "_".into() } else { names.join(" ") }
+    names.into_iter().filter(|name| is_label(name)).collect()
 }
 
 /// The API server's address, and the subnet's gateway that leads to it.

@@ -38,6 +38,8 @@ pub struct Config {
     pub stateless_pods: bool,
     /// `WEIR_IMAGE_PULL_SECRETS`: the Secrets that generated pods name, each in its own namespace.
     pub pull_secrets: Vec<String>,
+    /// `WEIR_CLUSTER_DNS`: the DNS servers that the kubelets give to pods.
+    pub nameservers: Vec<IpAddr>,
     /// `--probe-source-ips`.
     pub probe_sources: Vec<IpAddr>,
 }

@@ -11,7 +11,7 @@ use super::compiled::Kind;
 use super::host_addresses;
 use super::owner::{GeneratedFor, first_vip};
 use super::settings::PoolSettings;
-use super::watched::{EXTERNAL_SETTINGS, Meta, Object, Protocol, ServiceSpec};
+use super::watched::{COREFILE, EXTERNAL_SETTINGS, Meta, Object, Protocol, ServiceSpec};
 
 /// Something that an object refers to or claims.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -46,8 +46,10 @@ pub(crate) enum Link {
     AttachedVip(IpAddr),
     /// A ProviderNetwork whose MTU a node reports, beside that of its overlay pods.
     KnownMtus(Arc<str>),
-    /// A Service or workload in kube-system with the [`CLUSTER_DNS_LABEL`].
+    /// A Service or workload in kube-system with the [`CLUSTER_DNS_LABEL`], or a ConfigMap there with a Corefile.
     ClusterDns,
+    /// A Vpc whose link serves DNS at addresses of its own.
+    OwnNameservers,
     /// The namespace of a Service that a user wrote and that can have endpoints.
     ServiceIn(Arc<str>),
     /// A Service with a LoadBalancer address or `externalIPs`.
@@ -212,7 +214,10 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
             if !spec.external_ips.is_empty() || !spec.ingress_ips.is_empty() {
                 links.push(Link::ExternalAddresses);
             }
-            if !spec.is_alias && !spec.ports.is_empty() && !spec.labels.contains_key(keys::EXPORT_OF_LABEL) {
+            if spec.alias.is_none()
+                && !spec.ports.is_empty()
+                && !spec.labels.contains_key(keys::EXPORT_OF_LABEL)
+            {
                 links.push(Link::ServiceIn(meta.namespace.clone()));
             }
             let mut node_ports = spec.ports.iter().filter_map(|port| port.on_node);
@@ -247,6 +252,13 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
             links.extend(
                 ports.filter_map(|p| eip_port(&rule.spec.ovn_eip, &p.protocol, p.port.try_into().ok())),
             );
+        }
+        Object::ConfigMap(map) if &*meta.namespace == "kube-system" => {
+            links.extend(map.get(COREFILE).map(|_| Link::ClusterDns))
+        }
+        Object::Vpc(vpc) => {
+            let dns = vpc.spec.added.service_link.as_ref().and_then(|link| link.dns.as_ref());
+            links.extend(dns.filter(|dns| !dns.addresses.is_empty()).map(|_| Link::OwnNameservers));
         }
         Object::VpcDns(dns) => links.push(Link::Vpc(dns.spec.vpc.as_str().into())),
         Object::OvnFip(rule) => links.push(eip(&rule.spec.ovn_eip)),

@@ -19,9 +19,9 @@ use serde_json::json;
 
 use super::{create, echo, edit_link, host, with_class};
 
-/// Below `svc.cluster.local`. An ExternalName for a shared Service is not among them, since it does not resolve.
+/// Below `svc.cluster.local`.
 const NAMES: &str = "web.acme WEB.Acme _http._tcp.web.acme members.acme member-0.members.acme _http._tcp.members.acme \
-    to-own.acme to-outside.acme missing.acme acme \
+    to-own.acme to-shared.acme to-outside.acme missing.acme acme \
     kubernetes.default _https._tcp.kubernetes.default echo.platform _udp._udp.echo.platform missing.echo.platform";
 
 /// The response code and the records, without their order and lifetimes.
@@ -47,8 +47,11 @@ fn create_services(cluster: &Cluster) -> Result<()> {
     let headless = json!({ "clusterIP": "None", "selector": { "app": "first" }, "ports": ports, "ipFamilyPolicy": "PreferDualStack" });
     create(cluster, ("v1", "Service"), "acme", "members", headless)?;
 
-    for (name, target) in [("to-own", "web.acme.svc.cluster.local"), ("to-outside", "192-0-2-9.example.com")]
-    {
+    for (name, target) in [
+        ("to-own", "web.acme.svc.cluster.local"),
+        ("to-shared", "echo.platform.svc.cluster.local"),
+        ("to-outside", "192-0-2-9.example.com"),
+    ] {
         create(
             cluster,
             ("v1", "Service"),

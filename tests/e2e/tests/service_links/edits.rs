@@ -115,7 +115,7 @@ impl<'a> Stage<'a> {
     fn dns(&self) -> Result<()> {
         let cluster = self.cluster;
         self.lookup("echo.platform.svc.cluster.local.", &self.shared[0].to_string())?;
-        self.lookup("kube-dns.kube-system.svc.cluster.local.", "NXDOMAIN")?;
+        self.lookup("kube-ovn-controller.kube-system.svc.cluster.local.", "NXDOMAIN")?;
         self.lookup(&probe::cluster_ips(&cluster.lab, "globex", "web")?[0].to_string(), "NXDOMAIN")?;
         let socket = self.acme.run(|| Ok(UdpSocket::bind("[::]:0")?))?;
         socket.connect((probe::cluster_ips(&cluster.lab, SYSTEM, "kube-dns")?[0], 53))?;

@@ -28,7 +28,7 @@ const ECHO: u16 = 7;
 const ECHO_TARGET: u16 = 7007;
 
 /// Runs a test after the administrator's part, then deletes the namespaces and checks that nothing of them is left.
-fn with_class(cluster: &Cluster, test: impl FnOnce() -> Result<()>) -> Result<()> {
+pub(crate) fn with_class(cluster: &Cluster, test: impl FnOnce() -> Result<()>) -> Result<()> {
     let lab = &cluster.lab;
     // The lab has the probe proxy, so this is all that the chart value adds. It is quicker than two upgrades.
     let mut helm = install::helm_command(lab)?;

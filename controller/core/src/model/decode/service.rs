@@ -166,7 +166,8 @@ impl Decoder {
             labels: meta.labels.clone(),
             client_annotations: for_clients.map(|(key, value)| (key.clone(), value.clone())).collect(),
             app_protocols,
-            is_alias: spec.type_.as_deref() == Some("ExternalName"),
+            alias: (spec.type_.as_deref() == Some("ExternalName"))
+                .then(|| spec.external_name.unwrap_or_default().into()),
             cluster_ips: if meta.labels.contains_key(PROXY_NAME) { Box::default() } else { ips(cluster_ips) },
             ingress_ips: ips(ingress.filter_map(|ingress| ingress.ip)),
             rule_ips: ips(rules.flat_map(|list| list.split(','))),

@@ -65,8 +65,8 @@ pub struct ServiceSpec {
     pub(crate) client_annotations: super::StringMap,
     /// The `appProtocol` of its ports, by their names.
     pub(crate) app_protocols: super::StringMap,
-    /// It has the type ExternalName.
-    pub(crate) is_alias: bool,
+    /// For the type ExternalName, its target.
+    pub(crate) alias: Option<Arc<str>>,
     /// Empty for headless and ExternalName Services, and for those of another proxy.
     pub(crate) cluster_ips: Box<[IpAddr]>,
     /// Addresses in `status.loadBalancer`.

@@ -40,9 +40,13 @@ pub(crate) type VpcEgressGateway = Custom<
     crds::VpcEgressGatewayStatus,
 >;
 
-/// A ConfigMap. Its data is kept only if it is generated or holds settings.
+/// A ConfigMap. Its data is kept only if it is generated or holds settings, and otherwise only a Corefile.
 pub type ConfigMap = Parsed<BTreeMap<String, String>>;
 
+/// The key of CoreDNS's configuration in a ConfigMap.
+pub(crate) const COREFILE: &str = "Corefile";
+/// The most bytes that are kept of a Corefile outside kube-system, where a tenant may have written it.
+pub(crate) const LONGEST_COREFILE: usize = 16 * 1024;
 /// The ConfigMap with the settings of VpcDns objects.
 pub(crate) const DNS_SETTINGS: &str = "vpc-dns-config";
 /// The ConfigMap that can turn NAT gateways off.

@@ -2,7 +2,6 @@
 
 mod workload;
 
-use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use crds::routed::DNS;
@@ -11,18 +10,19 @@ use ovsdb::Value;
 use super::isolation::{self, GRANT};
 use super::segment::Segment;
 use crate::compile::acl::{Addresses, Direction, Rule};
+use crate::compile::cluster_dns::nameservers;
 use crate::compile::generated::Generated;
 use crate::compile::report::{Outcome, pending, problem};
+use crate::compile::rows;
 use crate::compile::service_link::{self, backends, balancers, filters, shared};
+use crate::compile::tenant_dns::{DEFAULT_REPLICAS, LABEL};
 use crate::compile::view::View;
-use crate::compile::{cluster_dns, rows};
 use crate::model::compiled::{Facts, Kind, MemberFact, ObjectRef, RowKey, Table};
 use crate::model::io::Config;
 use crate::model::watched::{Meta, Parsed, ServiceSpec};
 
 /// The common name of the address sets of its pods.
 pub(in crate::compile) const SETS: &str = "weir_link_routed_dns";
-const DEFAULT_REPLICAS: i32 = 2;
 
 /// The Deployment and the Service. They belong to the default Vpc, whose unit deletes them with the last segment.
 pub(in crate::compile) fn objects(config: &Config) -> [ObjectRef; 2] {
@@ -31,15 +31,7 @@ pub(in crate::compile) fn objects(config: &Config) -> [ObjectRef; 2] {
 
 /// Whether a pod is one of the server's.
 pub(crate) fn is_server(config: &Config, pod: &Meta) -> bool {
-    pod.namespace == config.namespace && pod.labels.get(workload::LABEL).is_some_and(|name| **name == *DNS)
-}
-
-/// The addresses that pods may have in their resolv.conf.
-pub(super) fn nameservers(view: &dyn View) -> Vec<IpAddr> {
-    let cluster_ips =
-        cluster_dns::service(view).into_iter().flat_map(|it| it.spec.cluster_ips.iter().copied());
-    let caches = view.config().node_local_dns_ip.split(',').filter_map(|text| text.trim().parse().ok());
-    cluster_ips.chain(caches).collect::<BTreeSet<_>>().into_iter().collect()
+    pod.namespace == config.namespace && pod.labels.get(LABEL).is_some_and(|name| **name == *DNS)
 }
 
 /// Whether lookups work. It is pending only while waiting helps.

@@ -1,8 +1,7 @@
 //! The DNS server of a link. Its pods run in the default VPC, where they reach the API server and the cluster's DNS.
 //! The link serves them at the address that pods have in their resolv.conf.
 //!
-//! Reverse lookups find only the network's own Services and endpoints and the shared ClusterIPs. While `dns.addresses`
-//! is invalid, the last valid addresses are served.
+//! While `dns.addresses` is invalid, the last valid addresses are served.
 
 pub(crate) mod peers;
 mod workload;
@@ -12,9 +11,9 @@ use std::net::{IpAddr, SocketAddr};
 
 use crds::spec::LinkDns;
 
+use super::Link;
 use super::address::Served;
 use super::balancers::LinkBalancer;
-use super::{Link, settings};
 use crate::compile::cluster_dns;
 use crate::compile::generated::{self, Generated};
 use crate::compile::lookup::pods;
@@ -27,29 +26,19 @@ use crate::model::watched::{Pod, Protocol};
 pub(super) const PORT: u16 = 53;
 
 pub(super) fn check(view: &dyn View, dns: &LinkDns) -> Outcome {
-    domain(dns)?;
-    addresses(view, dns)?;
-    image(view, dns).map(drop)
-}
-
-fn domain(dns: &LinkDns) -> Outcome<String> {
-    let domain =
-        dns.cluster_domain.as_deref().unwrap_or("cluster.local").trim().trim_end_matches('.').to_lowercase();
-    if !domain.split('.').all(settings::is_label) {
-        return invalid(format!("serviceLink.dns.clusterDomain: {domain:?} is not a domain name"));
-    }
-    Ok(domain)
+    addresses(view, dns).map(drop)
 }
 
 fn addresses(view: &dyn View, dns: &LinkDns) -> Outcome<Vec<IpAddr>> {
     if dns.addresses.is_empty() {
-        return match cluster_dns::service(view) {
-            Some(service) => Ok(service.spec.cluster_ips.to_vec()),
-            None => problem(
+        let nameservers = cluster_dns::nameservers(view);
+        if nameservers.is_empty() {
+            return problem(
                 "NotFound",
                 "no Service in kube-system has the label k8s-app=kube-dns; set serviceLink.dns.addresses",
-            ),
-        };
+            );
+        }
+        return Ok(nameservers);
     }
     let parse = |text: &String| {
         text.trim()
@@ -57,19 +46,6 @@ fn addresses(view: &dyn View, dns: &LinkDns) -> Outcome<Vec<IpAddr>> {
             .or_else(|_| invalid(format!("serviceLink.dns.addresses: {text:?} is not an IP address")))
     };
     dns.addresses.iter().map(parse).collect()
-}
-
-fn image<'a>(view: &'a dyn View, dns: &'a LinkDns) -> Outcome<&'a str> {
-    if let Some(image) = dns.image.as_deref().map(str::trim).filter(|image| !image.is_empty()) {
-        return Ok(image);
-    }
-    match cluster_dns::image(view) {
-        Some(image) => Ok(image),
-        None => problem(
-            "NotFound",
-            "no CoreDNS Deployment in kube-system has the label k8s-app=kube-dns; set serviceLink.dns.image",
-        ),
-    }
 }
 
 /// Runs the server if the link has one, and adds its addresses to `vips`, and with each backend to `served`.
@@ -118,7 +94,7 @@ pub(super) fn serve(
     }
 
     configured?;
-    generated.apply(facts, object.clone(), workload::deployment(link, dns, &object.name)?)?;
+    generated.apply(facts, object.clone(), workload::deployment(link, dns, &object.name))?;
     if servers.is_empty() {
         return pending(format!(
             "its DNS server, {object}, has no ready pod yet; it needs the chart value tenantNetworks.enabled"

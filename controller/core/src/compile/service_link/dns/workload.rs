@@ -1,93 +1,41 @@
-//! The Deployment of a link's DNS server.
+//! The Deployment of a link's `weir-dns`.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use crds::keys;
 use crds::spec::LinkDns;
 use serde_json::{Value, json};
 
-use crate::compile::report::Outcome;
-use crate::compile::service_link::{Link, settings, shared};
-use crate::compile::{coredns, vpc_dns};
+use crate::compile::service_link::{Link, outside, settings};
+use crate::compile::tenant_dns::{DEFAULT_REPLICAS, Server};
+use crate::compile::vpc_dns;
 
-/// The pod's own resolver is the cluster's DNS.
-const FORWARD: &str = "forward . /etc/resolv.conf {\n        max_concurrent 200\n    }";
+/// It answers for the VPC's namespaces and the shared Services. The cluster's other names do not exist.
+pub(super) fn deployment(link: &Link<'_>, dns: &LinkDns, name: &str) -> Value {
+    let view = link.view;
+    let shared = link.settings.shared_services.iter().filter(|entry| settings::reference(entry).is_some());
+    let shared: Vec<_> = shared.map(|entry| entry.trim()).collect::<BTreeSet<_>>().into_iter().collect();
+    let has_way_out = link.settings.nat_outgoing
+        || view.vpc(link.name()).is_some_and(|vpc| outside::other_way_out(link, &vpc.spec).is_some());
+    let arguments = json!([
+        "link",
+        format!("--namespaces={}", vpc_dns::namespaces(view, link.name()).join(",")),
+        format!("--shared-services={}", shared.join(",")),
+        format!("--outside-names={}", dns.outside_names.unwrap_or(has_way_out)),
+    ]);
 
-/// Answers for the VPC's namespaces and the shared Services. The cluster's other names do not exist.
-fn corefile(link: &Link<'_>, dns: &LinkDns) -> Outcome<String> {
-    let domain = super::domain(dns)?;
-    let namespaces = vpc_dns::namespaces(link.view, link.name());
-    // A resolver gives up its search list after any other error.
-    let outside = if dns.outside_names == Some(false) {
-        "template ANY ANY {\n        rcode NXDOMAIN\n    }"
-    } else {
-        FORWARD
+    let server = Server {
+        name,
+        image: &view.config().image,
+        account: "weir-tenant-dns",
+        owner_uid: &link.vpc.meta.uid,
+        replicas: dns.replicas.unwrap_or(DEFAULT_REPLICAS),
     };
-    let mut text = format!(
-        "{domain} in-addr.arpa ip6.arpa {{
-    errors
-    ready
-    health {{
-        lameduck 5s
-    }}
-    kubernetes {{
-        namespaces {namespaces}
-        pods insecure
-    }}
-    loadbalance
-}}
-. {{
-    cache 30
-    {outside}
-}}
-"
-    );
-    let shared =
-        BTreeSet::from_iter(link.settings.shared_services.iter().filter_map(|it| settings::reference(it)));
-    let mut zones: Vec<_> =
-        shared.iter().map(|(namespace, name)| format!("{name}.{namespace}.svc.{domain}")).collect();
-    let services = link.settings.shared_services.iter().flat_map(|entry| shared::find(link.view, entry));
-    let addresses: BTreeSet<_> = services.flat_map(|service| &service.spec.cluster_ips).collect();
-    zones.extend(addresses.into_iter().map(reverse_name));
-    if !zones.is_empty() {
-        text += &format!("{} {{\n    cache 5\n    {FORWARD}\n}}\n", zones.join(" "));
-    }
-    Ok(text)
-}
-
-/// The name of an address's PTR record.
-fn reverse_name(ip: &IpAddr) -> String {
-    match ip {
-        IpAddr::V4(ip) => {
-            let [a, b, c, d] = ip.octets();
-            format!("{d}.{c}.{b}.{a}.in-addr.arpa")
-        }
-        IpAddr::V6(ip) => {
-            let digits: String =
-                format!("{:032x}", ip.to_bits()).chars().rev().flat_map(|digit| [digit, '.']).collect();
-            format!("{digits}ip6.arpa")
-        }
-    }
-}
-
-pub(super) fn deployment(link: &Link<'_>, dns: &LinkDns, name: &str) -> Outcome<Value> {
-    let mut container = coredns::container(super::image(link.view, dns)?, &[]);
-    container["readinessProbe"] =
-        json!({ "httpGet": { "path": "/ready", "port": 8181 }, "periodSeconds": 3, "timeoutSeconds": 3 });
-
-    let template = json!({
-        "metadata": {
-            "labels": { keys::SERVICE_LINK_LABEL: "dns", keys::OWNER_UID_LABEL: link.vpc.meta.uid },
-            "annotations": { keys::COREFILE: corefile(link, dns)? },
-        },
-        "spec": {
-            "serviceAccountName": "weir-tenant-dns",
-            "containers": [container],
-            "volumes": [coredns::annotation_volume("config", "Corefile", keys::COREFILE)],
-        },
-    });
-
-    let labels = json!({ keys::SERVICE_LINK_LABEL: "dns" });
-    Ok(coredns::deployment(name, &labels, dns.replicas.unwrap_or(1), template))
+    let mut deployment = server.deployment();
+    deployment["metadata"]["labels"] = json!({ keys::SERVICE_LINK_LABEL: "dns" });
+    let container = &mut deployment["spec"]["template"]["spec"]["containers"][0];
+    container["args"] = arguments;
+    // Every network has such servers.
+    container["resources"]["requests"]["cpu"] = "10m".into();
+    deployment
 }

@@ -153,6 +153,32 @@ fn a_vpc_has_one_dns() {
     );
 }
 
+#[rstest::rstest]
+#[case("kubernetes cluster.local in-addr.arpa {\n  pods insecure\n}", true)]
+#[case("kubernetes cluster.local # namespaces web", true)]
+#[case("kubernetes cluster.local {\n  import /etc/vpc-dns/namespaces\n}", false)]
+#[case("kubernetes cluster.local {\n  namespaces web shop\n}", false)]
+fn dns_shows_only_the_namespaces_of_its_vpc(#[case] directive: &str, #[case] is_rewritten: bool) {
+    let mut bench = tenant();
+    add_pod(&mut bench, "a", 7, json!({}));
+    let settings = json!({
+        "coredns-vip": "10.96.0.10", "coredns-image": "coredns", "nad-provider": "wan.kube-system.ovn", "k8s-service-host": "192.0.2.1",
+    });
+    let corefile = json!({ "Corefile": format!(".:53 {{\n{directive}\n}}\n") });
+    for (name, data) in [("vpc-dns-config", settings), ("vpc-dns-corefile", corefile)] {
+        bench.api.create(&system(Kind::ConfigMap, name), json!({ "data": data })).unwrap();
+    }
+    create(&mut bench, Kind::VpcDns, "a", json!({ "vpc": "blue", "subnet": "inside" }));
+
+    let template = &bench.api.get(&system(Kind::Deployment, "vpc-dns-a")).unwrap()["spec"]["template"];
+    assert_eq!(template["metadata"]["annotations"][crds::keys::DNS_NAMESPACES], "namespaces web\n");
+    let mounted = template["spec"]["volumes"][0]["configMap"]["name"].as_str().unwrap();
+    assert_eq!(mounted != "vpc-dns-corefile", is_rewritten);
+    let text = bench.api.get(&system(Kind::ConfigMap, mounted)).unwrap()["data"]["Corefile"].to_string();
+    assert!(!is_rewritten || text.contains(r"{\n        import /etc/vpc-dns/namespaces\n"), "{text}");
+    assert_quiet(&mut bench);
+}
+
 #[test]
 fn dns_uses_the_default_subnet_unless_one_has_its_provider() {
     let mut bench = tenant();

@@ -4,7 +4,7 @@ use super::links::linked;
 use super::*;
 
 /// Creates `b/main`, and returns the pod template of its DNS server.
-fn network_with_dns(bench: &mut Bench) -> Value {
+pub(super) fn network_with_dns(bench: &mut Bench) -> Value {
     let dns = json!({ "addresses": ["10.96.0.53"], "image": "coredns" });
     change(bench, &class(), json!({ "serviceLink": { "dns": dns } }));
     add(bench, &ObjectRef::namespaced(Kind::TENANT_NETWORK, "b", "main"), json!({ "cidr": CIDR }));
@@ -34,4 +34,21 @@ fn only_the_first_pods_wait_for_the_dns_server() {
     assert_quiet(&mut bench);
     let later = start(&mut bench, "b", "later");
     assert!(subnet_of(&bench, &later).is_some());
+}
+
+#[rstest]
+#[case(json!({}), false)]
+#[case(json!({ "natOutgoing": true }), true)]
+#[case(json!({ "dns": { "outsideNames": true } }), true)]
+#[case(json!({ "natOutgoing": true, "dns": { "outsideNames": false } }), false)]
+fn two_servers_resolve_outside_names_only_with_a_way_out(#[case] link: Value, #[case] resolves: bool) {
+    let (mut bench, _) = linked();
+    network_with_dns(&mut bench);
+    change(&mut bench, &class(), json!({ "serviceLink": link }));
+
+    let spec = &bench.api.get(&bench.api.names(Kind::Deployment)[0]).unwrap()["spec"];
+    assert_eq!(spec["replicas"], 2);
+    let outside = format!("--outside-names={resolves}");
+    let arguments = json!(["link", "--namespaces=b", "--shared-services=web/api", outside]);
+    assert_eq!(spec["template"]["spec"]["containers"][0]["args"], arguments);
 }

@@ -1,0 +1,50 @@
+//! What the Deployments of `weir-dns` have in common, for routed classes and for a service link.
+
+use crds::keys;
+use serde_json::{Value, json};
+
+/// The label that selects a server's pods.
+pub(super) const LABEL: &str = "k8s-app";
+pub(super) const DEFAULT_REPLICAS: i32 = 2;
+const NOBODY: u32 = 65534;
+
+pub(super) struct Server<'a> {
+    pub(super) name: &'a str,
+    pub(super) image: &'a str,
+    pub(super) account: &'a str,
+    pub(super) owner_uid: &'a str,
+    pub(super) replicas: i32,
+}
+
+impl Server<'_> {
+    pub(super) fn deployment(&self) -> Value {
+        let selector = json!({ "matchLabels": { LABEL: self.name } });
+        let container = json!({
+            "name": "dns", "image": self.image, "imagePullPolicy": "IfNotPresent", "command": ["/kube-ovn/weir-dns"],
+            "resources": { "requests": { "cpu": "50m", "memory": "32Mi" } },
+            // It listens once it knows all tenants and Services.
+            "readinessProbe": { "tcpSocket": { "port": 53 }, "periodSeconds": 2, "timeoutSeconds": 3 },
+            "securityContext": {
+                "allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true, "capabilities": { "drop": ["ALL"] },
+            },
+        });
+        let pod = json!({
+            "serviceAccountName": self.account,
+            "nodeSelector": { "kubernetes.io/os": "linux" },
+            "topologySpreadConstraints": [{
+                "maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "ScheduleAnyway",
+                "labelSelector": selector,
+            }],
+            "securityContext": {
+                "runAsNonRoot": true, "runAsUser": NOBODY,
+                "sysctls": [{ "name": "net.ipv4.ip_unprivileged_port_start", "value": "53" }],
+            },
+            "containers": [container],
+        });
+
+        // The chart's `tenantNetworks.dnsPolicy` selects the second label.
+        let labels = json!({ LABEL: self.name, keys::SERVICE_LINK_LABEL: "dns", keys::OWNER_UID_LABEL: self.owner_uid });
+        let template = json!({ "metadata": { "labels": labels }, "spec": pod });
+        json!({ "spec": { "replicas": self.replicas, "selector": selector, "template": template } })
+    }
+}
