@@ -40,6 +40,11 @@ fn vips(index: usize) -> [String; 2] {
 /// A dual-stack cluster with the node `n1`.
 pub(super) async fn empty_cluster(rig: &Rig) -> Cluster<'_> {
     rig.node("n1", "192.0.2.1");
+    // The controller would notice a later installation only after half a minute.
+    for plural in ["tenant-network-classes", "tenant-networks"] {
+        rig.api.install(&format!("{API}/{plural}"));
+    }
+
     let flags = [
         &format!("--default-cidr={CIDRS}"),
         "--node-switch-cidr=100.64.0.0/16,fd00:64::/112",

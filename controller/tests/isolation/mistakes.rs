@@ -82,7 +82,16 @@ impl Example {
     fn new(files: &str, tenants: [&'static str; 2]) -> Self {
         let mut objects: Vec<_> = files.split_whitespace().flat_map(read).collect();
         objects.retain(|object| KINDS.iter().any(|kind| object["kind"] == *kind));
-        Self { base: read("tenants/0-network"), objects, tenants }
+        // No kubelet starts a DNS server here, and a network's first pods would wait for it.
+        for network in objects.iter_mut().filter(|object| object["kind"] == "TenantNetwork") {
+            network["spec"]["dns"] = false.into();
+        }
+
+        let base = read("tenants/0-network")
+            .into_iter()
+            .filter(|it| it["apiVersion"] == crds::API_VERSION)
+            .collect();
+        Self { base, objects, tenants }
     }
 
     fn mistakes(&self) -> Vec<Mistake> {
