@@ -55,7 +55,8 @@ fn samples_a_replaced_acl(sample: &Row, before: &Replica) -> bool {
     let mut acls =
         before.rows("ACL").filter(|acl| acl.get("sample_new") == Some(&ovsdb::Value::uuids([sample.uuid])));
     acls.any(|acl| {
-        acl.map_get("external_ids", "parent").is_some_and(|group| group.starts_with("node."))
+        acl.map_get("external_ids", "parent")
+            .is_some_and(|group| group.starts_with("node.") || group.starts_with("weir_inner_"))
             || acl.str("match").is_some_and(|text| text.contains("$weir_cluster_ips_"))
     })
 }
@@ -68,6 +69,31 @@ fn rejects_new_connections(new: &Row, old: &Row) -> bool {
     let kept = ["direction", "action", "priority", "options", "external_ids"];
     new.str("match") == Some(&format!("{before} && reg0[10] == 0"))
         && kept.iter().all(|column| new.get(column) == old.get(column))
+}
+
+/// Whether an ACL of a link's way out has a successor below those for private ranges.
+fn is_ranked_lower(new: &Row, old: &Row) -> bool {
+    old.map_get("external_ids", "parent").is_some_and(|switch| switch.starts_with("weir_inner_"))
+        && ["direction", "action", "match", "external_ids"]
+            .iter()
+            .all(|column| new.get(column) == old.get(column))
+        && new.i64("priority") == old.i64("priority").map(|priority| priority - 2)
+}
+
+/// Whether the ACL for open connections to a shared Service's namespace has a successor for that Service's pods.
+fn narrows_open_connections(new: &Row, old: &Row) -> bool {
+    let [before, after] = [old, new].map(|row| row.str("match").and_then(|text| text.split_once(".ip")));
+    before.zip(after).is_some_and(|((old_sets, old_rest), (new_sets, new_rest))| {
+        old_sets.contains("$weir_link_clients_")
+            && new_sets.contains("$weir_link_connected_")
+            && old_rest == new_rest
+    })
+}
+
+/// Whether a row is an address set of such a namespace, to which no rule refers any more.
+fn is_unused_set(old: &Row, after: &Replica) -> bool {
+    let name = old.str("name").filter(|name| name.starts_with("weir_link_clients_"));
+    name.is_some_and(|name| rows(after).filter_map(|row| row.str("match")).all(|text| !text.contains(name)))
 }
 
 /// Starts on a stored state and checks that no address changes. Returns the rows that were deleted
@@ -126,6 +152,9 @@ async fn open_with(
             Some(_) => {}
             None if rows(&after).any(|new| narrows(new, old) || names_ports(new, old))
                 || samples_a_replaced_acl(old, &before)
+                || rows(&after)
+                    .any(|new| is_ranked_lower(new, old) || narrows_open_connections(new, old))
+                || is_unused_set(old, &after)
                 || is_divided(old, &after)
                 || is_merged(old, &after)
                 || rows(&after).any(|new| rejects_new_connections(new, old)) => {}
