@@ -104,7 +104,7 @@ pub(crate) mod service_link;
 mod settings;
 mod steering;
 mod subnet;
-mod tenant_dns;
+pub(crate) mod tenant_dns;
 mod tenant_network;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -252,6 +252,8 @@ fn shared(view: &dyn view::View, unit: &SharedUnit) -> Facts {
         }
         SharedUnit::RoutedDns => routed::dns::compile(view, &mut facts),
         SharedUnit::TenantRanges => tenant_network::ranges::compile(view, &mut facts),
+        SharedUnit::EgressReplies(subnet) => egress_ip::replies::compile(view, subnet, &mut facts),
+        SharedUnit::NodeAddresses => own_node::address_sets(&mut facts),
         SharedUnit::VipEgress => vip_egress::compile(view, &mut facts),
         SharedUnit::DenyAll => security_group::deny_all(&mut facts),
         SharedUnit::FloatingIps(vpc) => nat::hairpin(view, vpc, &mut facts),

@@ -3,10 +3,19 @@
 use crds::keys;
 use serde_json::{Value, json};
 
+use crate::model::io::Config;
+use crate::model::watched::Meta;
+
 /// The label that selects a server's pods.
 pub(super) const LABEL: &str = "k8s-app";
 pub(super) const DEFAULT_REPLICAS: i32 = 2;
 const NOBODY: u32 = 65534;
+
+/// Whether a pod serves DNS at addresses of its own to tenants: those of routed classes, or of a VpcDns.
+pub(crate) fn is_server(config: &Config, pod: &Meta) -> bool {
+    let name = pod.labels.get(LABEL).map_or("", |name| name);
+    pod.namespace == config.namespace && (name == crds::routed::DNS || name.starts_with("vpc-dns-"))
+}
 
 pub(super) struct Server<'a> {
     pub(super) name: &'a str,

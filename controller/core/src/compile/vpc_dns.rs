@@ -10,6 +10,7 @@ use ipnet::IpNet;
 use serde_json::{Value, json};
 
 use super::generated::{self, Generated};
+use super::lookup::pods;
 use super::report::{self, Outcome, conflict, found, invalid, pending, problem};
 use super::service_link::settings::is_label;
 use super::{coredns, corefile, rows, steering};
@@ -54,6 +55,13 @@ fn running(view: &dyn View, dns: &VpcDns, name: &str) -> Outcome {
     pending(format!(
         "Deployment {namespace}/{name} has no ready pod; see its events, and check that the ServiceAccount vpc-dns exists"
     ))
+}
+
+/// The addresses of its pods in its VPC.
+pub(super) fn servers(view: &dyn View, dns: &VpcDns) -> Vec<IpAddr> {
+    let namespace = &view.config().namespace;
+    let own = generated::pods(view, namespace, &dns.meta);
+    own.iter().flat_map(|pod| pods::addresses_in(view, namespace, &pod.meta.name, &dns.spec.vpc)).collect()
 }
 
 /// Returns the name of the Deployment and the rule.

@@ -6,11 +6,12 @@
 use std::cmp::Reverse;
 
 use crds::flows::Rule;
+use crds::net::Family;
 
 use super::history::History;
 use super::parties::Party;
 use crate::compile::rows::DEFAULT_TIER;
-use crate::compile::service_link::dns;
+use crate::compile::service_link::dns::peers::ClusterDns;
 use crate::compile::service_link::shared_ports::{Coverage, SharedPort};
 use crate::compile::{admin_policy, domain_names, own_node, policy};
 use crate::model::compiled::{Kind, ObjectRef};
@@ -26,8 +27,8 @@ pub(super) struct Seen<'a> {
     /// The node that recorded it.
     pub(super) node: &'a str,
     pub(super) egress: bool,
-    /// The destination is the DNS address of a service link, or the DNS server of routed classes.
-    pub(super) to_tenant_dns: bool,
+    /// What the destination stands for, if it is the DNS address of a service link or a pod that serves DNS to tenants.
+    pub(super) cluster_dns: Option<ClusterDns>,
     /// The destination, if it is a Service behind such a link.
     pub(super) shared_port: Option<SharedPort>,
     /// The source and the destination.
@@ -118,27 +119,28 @@ impl Seen<'_> {
         let allows_endpoints = self.shared_port.as_ref().is_some_and(|port| {
             port.coverage(self.world.stores(), &rules.iter().collect::<Vec<_>>()) == Coverage::All
         });
-        let (priority, action) = match allows_endpoints || rules.iter().any(|rule| self.matches(rule)) {
-            true => (policy::ALLOW, Action::Allow),
-            false if !self.egress && self.is_exempt() => (policy::NODE, Action::Allow),
-            false if is_lax || self.is_exempt() => return None,
-            false => (policy::LAST_DROP, Action::Deny),
-        };
+        let (priority, action) =
+            match allows_endpoints || rules.iter().any(|rule| self.matches(rule, Action::Allow)) {
+                true => (policy::ALLOW, Action::Allow),
+                false if !self.egress && self.is_exempt() => (policy::NODE, Action::Allow),
+                false if is_lax || self.is_exempt() => return None,
+                false => (policy::LAST_DROP, Action::Deny),
+            };
         let name = format!("{}/{}", object.namespace, object.name);
         Some(((DEFAULT_TIER, priority), action, Rule::new("NetworkPolicy", &name, None)))
     }
 
     fn of_admin_policy(&self, object: &ObjectRef, spec: &AdminSpec) -> Option<Candidate> {
         let rules = if self.egress { &spec.egress } else { &spec.ingress };
-        let rule = rules.iter().find(|rule| self.matches(&rule.traffic))?;
+        let rule = rules.iter().find(|rule| self.matches(&rule.traffic, rule.action))?;
         let name = Rule::new(Resource::of(object.kind)?.name, &object.name, Some(rule.index));
         Some((admin_policy::rank(spec, rule), rule.action, name))
     }
 
-    fn matches(&self, rule: &PolicyRule) -> bool {
-        let is_dns_rule =
-            |(protocol, _)| dns::peers::protocols(self.world.stores(), rule).contains(&protocol);
-        if self.to_tenant_dns && self.port.is_some_and(is_dns_rule) {
+    fn matches(&self, rule: &PolicyRule, action: Action) -> bool {
+        if let Some((dns, (protocol, _))) = self.cluster_dns.as_ref().zip(self.port)
+            && dns.is_meant_by(self.world.stores(), (rule, action), Family::of(&self.parties[1].ip), protocol)
+        {
             return true;
         }
 

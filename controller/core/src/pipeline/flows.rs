@@ -9,8 +9,9 @@ use ipnet::IpNet;
 use super::Core;
 use super::audit::Seen;
 use super::parties::Party;
-use crate::compile::routed;
+use crate::compile::service_link::dns::peers::ClusterDns;
 use crate::compile::service_link::far_end;
+use crate::compile::tenant_dns;
 use crate::model::compiled::Kind;
 use crate::model::watched::{Node, Pod, Protocol};
 use crate::reconcile::engine;
@@ -118,15 +119,16 @@ impl Core {
         let far_end = far_end.flatten().unwrap_or_default();
         ends[1 - own].link_to = far_end.vpc;
         flow.services.extend(far_end.service);
-        let to_routed_dns = connection.egress
-            && parties[1].pod.is_some_and(|pod| routed::dns::is_server(world.config(), &pod.meta));
+        let to_dns_pod = connection.egress
+            && parties[1].pod.is_some_and(|pod| tenant_dns::is_server(world.config(), &pod.meta));
         let seen = Seen {
             world,
             history: &self.history,
             time: *time,
             node,
             egress: connection.egress,
-            to_tenant_dns: far_end.is_dns || to_routed_dns,
+            cluster_dns: (far_end.is_dns || to_dns_pod)
+                .then(|| engine::look(world, &self.schema, ClusterDns::find)),
             shared_port: far_end
                 .shared_ports
                 .into_iter()

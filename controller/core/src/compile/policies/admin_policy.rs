@@ -16,6 +16,7 @@ use ovsdb::Value;
 use crate::compile::acl::{self, Direction, Rule};
 use crate::compile::revocation;
 use crate::compile::rows::{self, DEFAULT_TIER};
+use crate::compile::service_link::dns;
 use crate::compile::view::View;
 use crate::compile::{audit, domain_names, peer_sets, policy, report, security_group};
 use crate::model::compiled::{Facts, ObjectRef, RowKey, Table};
@@ -162,7 +163,11 @@ fn add_rule(
     let meter = log.then(|| policy::meter(view, &whole, direction, spec.log_rate, facts)).flatten();
     let domains = peer_sets::seen_from_domain(view, part.domain.as_ref());
     let resolved = policy::resolve(view, &spec.subject, &domains, direction, &rule.traffic);
-    for (_, matching) in resolved.iter().flat_map(Rule::matches) {
+    let mut matches: Vec<_> = resolved.iter().flat_map(Rule::matches).collect();
+    if direction == Direction::Egress {
+        matches.extend(dns::peers::matches(view, &spec.subject, &domains, (&rule.traffic, rule.action)));
+    }
+    for (_, matching) in matches {
         let mut row = direction.acl(group, rank(spec, rule), &direction.of_group(group, &matching), action);
         if direction == Direction::Egress {
             row = row.column("options", domain_names::options(&matching));

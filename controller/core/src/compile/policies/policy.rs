@@ -30,7 +30,7 @@ use crate::model::isolation::{OVER_BUDGET, RESTRICTED};
 use crate::model::projected::SharedUnit;
 use crate::model::selector::{PodSelector, sets_in, without_domains};
 use crate::model::validate::summary;
-use crate::model::watched::{Parsed, Peer, PolicyRule, PolicySpec, Ports};
+use crate::model::watched::{Action, Parsed, Peer, PolicyRule, PolicySpec, Ports};
 use crate::stores::Verdict;
 
 /// ACL priority of traffic between a node and its pods.
@@ -220,6 +220,9 @@ impl Policy<'_> {
                 }
                 _ => parts.push((ALLOW, self.affordable(direction, ALLOW, rule))),
             }
+            if complete && direction == Direction::Egress {
+                parts.push((ALLOW, self.tenant_dns(rule)));
+            }
             for (priority, (matches, has_all)) in parts {
                 complete &= has_all;
                 for (family, matching) in matches {
@@ -300,6 +303,21 @@ impl Policy<'_> {
         }
         matches.retain(|(_, matching)| self.may_write(Direction::Egress, ALLOW, matching));
         matches
+    }
+
+    /// The matches of a tenant's DNS server that an egress rule stands for and the budget allows, and whether those are all.
+    fn tenant_dns(&self, rule: &PolicyRule) -> (Vec<(Option<Family>, String)>, bool) {
+        let mut matches = service_link::dns::peers::matches(
+            self.view,
+            &self.spec.subject,
+            &self.domains,
+            (rule, Action::Allow),
+        );
+        let wanted = matches.len();
+
+        matches.retain(|(_, matching)| self.may_write(Direction::Egress, ALLOW, matching));
+        let has_all = matches.len() == wanted;
+        (matches, has_all)
     }
 
     /// Over its budget, a policy keeps only the ACLs that are in force.
@@ -434,9 +452,6 @@ pub(in crate::compile) fn resolve(
     }
     if rule.ports.is_empty() || !numbered.ports.is_empty() {
         rules.push(numbered);
-    }
-    if direction == Direction::Egress {
-        rules.extend(service_link::dns::peers::rule(view, subject, domains, rule));
     }
     rules
 }

@@ -15,11 +15,11 @@ use crate::compile::generated::Generated;
 use crate::compile::report::{Outcome, pending, problem};
 use crate::compile::rows;
 use crate::compile::service_link::{self, backends, balancers, filters, shared};
-use crate::compile::tenant_dns::{DEFAULT_REPLICAS, LABEL};
+use crate::compile::tenant_dns::DEFAULT_REPLICAS;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, MemberFact, ObjectRef, RowKey, Table};
 use crate::model::io::Config;
-use crate::model::watched::{Meta, Parsed, ServiceSpec};
+use crate::model::watched::{Parsed, ServiceSpec};
 
 /// The common name of the address sets of its pods.
 pub(in crate::compile) const SETS: &str = "weir_link_routed_dns";
@@ -27,11 +27,6 @@ pub(in crate::compile) const SETS: &str = "weir_link_routed_dns";
 /// The Deployment and the Service. They belong to the default Vpc, whose unit deletes them with the last segment.
 pub(in crate::compile) fn objects(config: &Config) -> [ObjectRef; 2] {
     [Kind::Deployment, Kind::Service].map(|kind| ObjectRef::namespaced(kind, config.namespace.clone(), DNS))
-}
-
-/// Whether a pod is one of the server's.
-pub(crate) fn is_server(config: &Config, pod: &Meta) -> bool {
-    pod.namespace == config.namespace && pod.labels.get(LABEL).is_some_and(|name| **name == *DNS)
 }
 
 /// Whether lookups work. It is pending only while waiting helps.
