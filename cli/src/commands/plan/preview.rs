@@ -19,15 +19,25 @@ const MAX_CLIENT_SIDE: usize = 250 << 10;
 
 pub(super) fn run(cluster: &Cluster, recipient: &Recipient, file: &Path) -> Result<ExitCode> {
     let manifest = yaml::read_objects(file).with_context(|| format!("failed to read {}", file.display()))?;
-    let objects = dry_run(cluster, &manifest)?;
-    let answer = recipient.call(cluster, "preview", json!({"objects": objects}))?;
+    let DryRun { objects, refusals } = dry_run(cluster, &manifest)?;
+    let mut answer = recipient.call(cluster, "preview", json!({"objects": objects}))?;
+    answer["problems"] = refusals.iter().chain(items(&answer["problems"])).cloned().collect();
+
     recipient.format.print(&answer, || text(&answer))?;
     let rejected = items(&answer["problems"]).any(|problem| problem["rejected"] == true);
     Ok(if rejected { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-/// The objects as the API server would store them: validated, defaulted, and merged with existing ones.
-fn dry_run(cluster: &Cluster, objects: &[Value]) -> Result<Vec<Value>> {
+/// What the API server makes of a manifest.
+#[derive(Default)]
+struct DryRun {
+    /// As it would store them: validated, defaulted, and merged with existing ones.
+    objects: Vec<Value>,
+    /// The others, which Weir's webhook refuses, in the form of the controller's problems.
+    refusals: Vec<Value>,
+}
+
+fn dry_run(cluster: &Cluster, objects: &[Value]) -> Result<DryRun> {
     let namespaces = cluster.list::<Namespace>(&[])?;
     let declared =
         objects.iter().filter(|object| object["kind"] == "Namespace").map(|it| field(it, "/metadata/name"));
@@ -58,7 +68,26 @@ fn dry_run(cluster: &Cluster, objects: &[Value]) -> Result<Vec<Value>> {
     let rejected =
         |it: &Value| format!("the API server rejects {} {}", field(it, "/kind"), field(it, "/metadata/name"));
     anyhow::ensure!(objects.iter().all(|it| it["metadata"].is_object()), "every document needs metadata");
-    objects.iter().map(|object| apply(object).with_context(|| rejected(object))).collect()
+
+    let mut result = DryRun::default();
+    for object in objects {
+        match apply(object) {
+            Ok(stored) => result.objects.push(stored),
+            Err(error) => match refusal(object, &format!("{error:#}")) {
+                Some(problem) => result.refusals.push(problem),
+                None => return Err(error.context(rejected(object))),
+            },
+        }
+    }
+    Ok(result)
+}
+
+/// The problem that kubectl's error stands for, if it comes from Weir's webhook.
+fn refusal(object: &Value, error: &str) -> Option<Value> {
+    let (_, message) = error.split_once(r#".weir.kubeovn.io" denied the request: "#)?;
+    let name = format!("{}/{}", field(object, "/metadata/namespace"), field(object, "/metadata/name"));
+    let object = format!("{} {}", field(object, "/kind"), name.trim_start_matches('/'));
+    Some(json!({"object": object, "message": message.trim(), "rejected": true}))
 }
 
 fn text(answer: &Value) -> String {
