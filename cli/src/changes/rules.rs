@@ -2,21 +2,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crds::keys;
 use serde_json::Value;
 
-use super::snapshot::{Snapshot, selects};
+use super::snapshot::{Snapshot, annotation, selects};
 use super::{Change, names};
 use crate::util::object::{items, namespace, text};
 
 pub(super) fn dormant_policies(cluster: &Snapshot) -> Change {
     let kinds = ["AdminNetworkPolicy", "BaselineAdminNetworkPolicy", "ClusterNetworkPolicy"];
     let policies = kinds.into_iter().flat_map(|kind| cluster.all(kind));
+    let is_dormant = |policy: &&Value| {
+        !cluster.flags.is_on("enable-anp") && annotation(policy, keys::AUDIT) != Some("true")
+    };
 
     Change {
         name: "dormant-policies",
         consequence: "these cluster-wide policies have had no effect, and will be enforced",
         remedy: "delete them, or set their annotation ovn.kubernetes.io/audit to true",
-        objects: names(policies.filter(|_| !cluster.flags.is_on("enable-anp"))),
+        objects: names(policies.filter(is_dormant)),
     }
 }
 

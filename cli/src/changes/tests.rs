@@ -116,6 +116,11 @@ fn a_cluster_that_relies_on_nothing_passes() {
     "vpc-namespaces Namespace/other",
     "{kind: Vpc, metadata: {name: ovn-cluster}, spec: {access: {vpcNamespaces: Enforce}}}"
 )]
+#[case::dormant_policy(
+    "{kind: AdminNetworkPolicy, metadata: {name: deny}}",
+    "dormant-policies AdminNetworkPolicy/deny",
+    "{kind: AdminNetworkPolicy, metadata: {name: deny, annotations: {ovn.kubernetes.io/audit: 'true'}}}"
+)]
 #[case::over_the_budget(
     "{kind: Event, metadata: {name: e}, involvedObject: {kind: NetworkPolicy, namespace: shop, name: web, uid: '1'}}",
     "refused-policies NetworkPolicy/shop/web",

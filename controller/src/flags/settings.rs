@@ -267,7 +267,6 @@ fn core_config(flags: &Values, namespace: &str) -> Result<Config, SettingError> 
         ls_dnat_mod_dl_dst: flags.ls_dnat_mod_dl_dst,
         ls_ct_skip_dst_lport_ips: flags.ls_ct_skip_dst_lport_ips,
         node_local_dns_ip: flags.node_local_dns_ip.as_str().into(),
-        skip_conntrack_dst_cidrs: flags.skip_conntrack_dst_cidrs.as_str().into(),
         northd_backoff_ms,
         seed: rand::random(),
         version: format!("v{}", env!("CARGO_PKG_VERSION")).into(),

@@ -77,7 +77,7 @@ pub(crate) fn patched(config: &Config) -> [(&'static str, &str); 4] {
         (dnat, flag(config.ls_dnat_mod_dl_dst)),
         (skip, flag(config.ls_ct_skip_dst_lport_ips)),
         (dns, &config.node_local_dns_ip),
-        (cidrs, &config.skip_conntrack_dst_cidrs),
+        (cidrs, ""),
     ]
 }
 

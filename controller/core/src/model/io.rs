@@ -74,8 +74,6 @@ pub struct Config {
     pub ls_ct_skip_dst_lport_ips: bool,
     /// `--node-local-dns-ip`, comma list, may be empty.
     pub node_local_dns_ip: Arc<str>,
-    /// `--skip-conntrack-dst-cidrs`.
-    pub skip_conntrack_dst_cidrs: Arc<str>,
     /// `NB_Global options:northd-backoff-interval-ms`.
     pub northd_backoff_ms: u32,
     /// Seed of generated names and MACs: random in production, fixed in tests.

@@ -93,7 +93,7 @@ fn costly_objects_and_routed_ranges_are_refused(cluster: &Cluster) -> Result<()>
         beta.apply(
             &json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "media"}, "spec": spec}),
         )?;
-        expect_warning(cluster, "beta", "media", "--flow-budget")?;
+        expect_warning(cluster, "beta", "media", "--tenant-flow-budget")?;
         let peers = (0..5900).map(|index| {
             let mut peer = from_namespace("alpha");
             peer["podSelector"] =
@@ -101,7 +101,7 @@ fn costly_objects_and_routed_ranges_are_refused(cluster: &Cluster) -> Result<()>
             peer
         });
         beta.run("create -f -", &policy("many", json!([{"from": Vec::from_iter(peers)}])).to_string())?;
-        expect_warning(cluster, "beta", "many", "--flow-budget")?;
+        expect_warning(cluster, "beta", "many", "--tenant-flow-budget")?;
         alpha.start("late", json!({}))?;
 
         let subnet = json!({

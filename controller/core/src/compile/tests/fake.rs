@@ -78,7 +78,6 @@ pub(crate) fn config(families: Families) -> Config {
         ls_dnat_mod_dl_dst: true,
         ls_ct_skip_dst_lport_ips: true,
         node_local_dns_ip: "".into(),
-        skip_conntrack_dst_cidrs: "".into(),
         northd_backoff_ms: 150,
         seed: 1,
         version: "v0.1.0".into(),
