@@ -86,6 +86,16 @@ restore_ipsec_guard() {
     [ -z "$port" ] || nft --define port="$port" --file ipsec/guard.nft
 }
 
+restore_wireguard_guard() {
+    address=$(value Open_vSwitch . external_ids:weir-wireguard)
+    case $address in
+    '') return 0 ;;
+    *:*) family=ip6 ;;
+    *) family=ip ;;
+    esac
+    sed -e 's/[$]family/'"$family/" -e 's/[$]address/'"$address/" wireguard-guard.nft | nft --file -
+}
+
 before_restart() {
     case $1 in
     ovsdb-server) rm -f "$ovs_rundir"/ovsdb-server.*.ctl ;;
@@ -151,6 +161,7 @@ run ovsdb-server ovsdb-server "$etc/conf.db" \
 await "$ovs_rundir/db.sock"
 set_up
 restore_ipsec_guard
+restore_wireguard_guard
 hold_datapath
 run ovs-vswitchd ovs-vswitchd "unix:$ovs_rundir/db.sock" \
     --pidfile="$ovs_rundir/ovs-vswitchd.pid" \

@@ -206,7 +206,8 @@ pub(crate) fn selects(selector: &Value, labels: &BTreeMap<String, String>) -> bo
 }
 
 /// Collects the ranges of underlay pods, and the IPs in them that no pod gets.
-fn underlay<'a>(subnets: impl Iterator<Item = &'a SubnetView>) -> UnderlayInput {
+/// The ranges of these underlay subnets, and the hosts in them.
+pub(crate) fn underlay<'a>(subnets: impl Iterator<Item = &'a SubnetView>) -> UnderlayInput {
     let mut underlay = UnderlayInput::default();
     for subnet in subnets {
         underlay.pods.extend(prefixes(&subnet.cidr_block));

@@ -31,21 +31,54 @@ pub(crate) async fn apply(script: &str) -> Result<()> {
     Ok(())
 }
 
-/// What `nft list` prints; empty if the object is missing or `nft` does not work on this node.
-pub(crate) async fn list(what: &[&str]) -> String {
-    Tools::system().run("nft", &[&["list"], what].concat(), None).await.unwrap_or_default()
+/// What `nft list` prints.
+pub(crate) async fn list(what: &[&str]) -> Result<String> {
+    Tools::system().run("nft", &[&["list"], what].concat(), None).await
 }
 
 /// Whether a table of this name exists in any family.
-pub(crate) async fn has_table(name: &str) -> bool {
-    list(&["tables"]).await.lines().any(|line| line.ends_with(name))
+pub(crate) async fn has_table(name: &str) -> Result<bool> {
+    is_listed(name, list(&["tables"]).await, kernel_lacks_nftables)
+}
+
+/// A failed listing proves nothing, unless the kernel cannot have any table.
+fn is_listed(name: &str, tables: Result<String>, lacks_nftables: impl FnOnce() -> bool) -> Result<bool> {
+    match tables {
+        Ok(tables) => Ok(tables.lines().any(|line| line.ends_with(name))),
+        Err(_) if lacks_nftables() => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Without nfnetlink the kernel refuses the socket, and without nf_tables the request.
+fn kernel_lacks_nftables() -> bool {
+    let refusal = Netfilter::open().and_then(|netfilter| netfilter.generation()).err();
+    matches!(
+        refusal.and_then(|error| error.errno()),
+        Some(libc::EPROTONOSUPPORT | libc::EINVAL | libc::EOPNOTSUPP)
+    )
 }
 
 /// Deletes a table of the family `inet`, and returns whether it existed.
 pub(crate) async fn delete_table(name: &str) -> Result<bool> {
-    let exists = has_table(name).await;
+    let exists = has_table(name).await?;
     if exists {
         apply(&format!("delete table inet {name}\n")).await?;
     }
     Ok(exists)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::firewall::Error;
+
+    #[test]
+    fn a_failed_listing_means_no_table_only_without_nftables() {
+        let failure = Error::Hangs { program: "nft".into() };
+        assert_eq!(is_listed("weir-host", Err(failure.clone()), || false), Err(failure.clone()));
+        assert_eq!(is_listed("weir-host", Err(failure), || true), Ok(false));
+        assert_eq!(is_listed("weir-host", Ok("table inet weir-host\n".into()), || false), Ok(true));
+        assert_eq!(is_listed("weir-host", Ok("table ip nat\n".into()), || false), Ok(false));
+    }
 }

@@ -1,6 +1,8 @@
 //! Keeps tunnels on WireGuard, if the tunnel interface is such a link.
 //!
 //! A link that is down loses its routes but keeps its address, so the tunnels would take the default route in the clear.
+//! The guarded address is recorded in the OVS database, so that `ovs-ovn` restores the rules after a reboot, before
+//! any tunnel exists.
 
 use std::time::Duration;
 
@@ -11,8 +13,12 @@ use super::context::NodeContext;
 use super::init::NodeStatus;
 use crate::base::log_dedup::LogDedup;
 use crate::host::nft::{self, KeptTable};
+use crate::ovs::plan;
 
+const RULES: &str = include_str!("../../../deploy/scripts/wireguard-guard.nft");
 const TABLE: &str = "weir-wireguard";
+/// The key in `Open_vSwitch:external_ids`.
+pub(crate) const RECORD: &str = "weir-wireguard";
 /// How often the table is restored if it differs.
 const CHECK: Duration = Duration::from_secs(2);
 
@@ -45,26 +51,60 @@ async fn ensure(context: &NodeContext, status: &NodeStatus, table: &mut KeptTabl
     let is_wireguard = link.kind.as_deref() == Some("wireguard");
     if is_wireguard {
         table.ensure(TABLE, &script(address)).await?;
+        let record = [(RECORD.to_owned(), address.clone())].into();
+        context.ovs.apply(|view| plan::set_root_external_ids(view, &record)).await?;
     } else {
         remove().await?;
+        if context.ovs.view().root_external_id(RECORD).is_some() {
+            context.ovs.apply(|view| plan::delete_root_external_ids(view, &[RECORD])).await?;
+        }
     }
     Ok(is_wireguard)
 }
 
-/// Any WireGuard link will do, since a node may have another one for other clusters.
 fn script(address: &str) -> String {
-    let ip = if address.contains(':') { "ip6" } else { "ip" };
-    let tunnels = "udp dport { 4789, 6081 }";
-    format!(
-        "table inet {TABLE}\ndelete table inet {TABLE}\ntable inet {TABLE} {{\n\
-         chain input {{\ntype filter hook input priority filter\n\
-         meta iifkind wireguard accept\n{ip} daddr {address} {tunnels} counter drop\n}}\n\
-         chain postrouting {{\ntype filter hook postrouting priority filter\n\
-         meta oifkind wireguard accept\n{ip} saddr {address} {tunnels} counter drop\n}}\n}}\n"
-    )
+    let family = if address.contains(':') { "ip6" } else { "ip" };
+    RULES.replace("$family", family).replace("$address", address)
 }
 
 /// Deletes the table, and returns whether it existed.
 pub(crate) async fn remove() -> Result<bool> {
     Ok(nft::delete_table(TABLE).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind;
+    use std::net::{TcpListener, TcpStream, UdpSocket};
+    use std::process::Command;
+
+    use super::*;
+    use crate::host::sys::Namespace;
+
+    /// Runs the function of `start-ovs-ovn.sh` that restores the table.
+    const RESTORE: &str = r#"cd ../deploy/scripts; ip link set lo up; value() { echo 127.0.0.1; }
+eval "$(sed -n '/^restore_wireguard_guard()/,/^}/p' start-ovs-ovn.sh)"; restore_wireguard_guard"#;
+
+    #[test]
+    #[ignore = "needs root"]
+    fn the_guard_that_ovs_restores_drops_every_kind_of_tunnel() {
+        let check = || {
+            assert!(Command::new("sh").args(["-ec", RESTORE]).status().unwrap().success());
+
+            let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
+            for port in [4789, 6081] {
+                assert_eq!(
+                    udp.send_to(b"x", ("127.0.0.1", port)).unwrap_err().kind(),
+                    ErrorKind::PermissionDenied
+                );
+            }
+            for (port, passes) in [(7471, false), (7472, true)] {
+                let listener = TcpListener::bind(("127.0.0.1", port)).unwrap();
+                let outcome =
+                    TcpStream::connect_timeout(&listener.local_addr().unwrap(), Duration::from_millis(500));
+                assert_eq!(outcome.is_ok(), passes, "{port}");
+            }
+        };
+        Namespace::fresh().unwrap().run(check).unwrap();
+    }
 }

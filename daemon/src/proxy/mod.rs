@@ -120,15 +120,16 @@ pub(crate) async fn run_with(
 /// # Errors
 /// If they exist and cannot be deleted.
 pub async fn remove() -> Result<bool> {
-    let exist = has_table(TABLE).await;
+    let exist = has_table(TABLE).await?;
     if exist {
         apply(&FAMILIES.map(ruleset::delete_table).concat()).await?;
     }
     Ok(exist)
 }
 
+/// Empty after a failure, which makes the caller write the tables again.
 async fn list(kind: &str, family: &str, name: &str) -> String {
-    nft::list(&[kind, family, TABLE, name]).await
+    nft::list(&[kind, family, TABLE, name]).await.unwrap_or_default()
 }
 
 /// What the kernel's tables hold.

@@ -29,7 +29,7 @@ use crate::node::ipsec::{guard, remove_keys};
 use crate::node::underlay::Underlay;
 use crate::node::underlay::managers::Managers;
 use crate::node::{
-    egress_ips, flow_tunnels, host_firewall, load_balancers, previous_plugin, routed, service_links,
+    egress_ips, flow_tunnels, forwarding, host_firewall, load_balancers, previous_plugin, service_links,
     tunnel_guard, wireguard,
 };
 use crate::ovs::OVN0;
@@ -40,8 +40,14 @@ use crate::pod::qos::{NODE_SHAPER, NODE_SHAPER_ALIAS};
 /// How long OVS's database may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Keys of `Open_vSwitch:external_ids` that the daemon writes.
-const ROOT_KEYS: [&str; 5] =
-    ["ovn-encap-ip", "ovn-encap-ip-default", "ovn-encap-csum", "ovn-is-interconn", guard::RECORD];
+const ROOT_KEYS: [&str; 6] = [
+    "ovn-encap-ip",
+    "ovn-encap-ip-default",
+    "ovn-encap-csum",
+    "ovn-is-interconn",
+    guard::RECORD,
+    wireguard::RECORD,
+];
 
 /// Cleans up the node and returns one line per action.
 ///
@@ -81,7 +87,7 @@ async fn nftables(done: &mut Vec<String>, left: &mut Vec<String>) {
     record("the nftables rules for IPsec", guard::remove().err_into().await);
     record("the host firewall", host_firewall::remove().err_into().await);
     record("the rules for exported Services", service_links::remove().err_into().await);
-    record("the rules for routed tenants", routed::forwarding::remove().err_into().await);
+    record("the rules for routed tenants and private subnets", forwarding::remove().err_into().await);
     record("the rules for LoadBalancer addresses", load_balancers::remove().err_into().await);
     record("the rules for EgressIPs", egress_ips::remove().await);
     record("the rules for WireGuard", wireguard::remove().await);
@@ -104,7 +110,10 @@ fn files(flags: &Flags, done: &mut Vec<String>, left: &mut Vec<String>) {
             Err(error) => left.push(format!("{}: {error:#}", conflist.display())),
         }
     }
-    for file in [&flags.cni_bin_dir.join("kube-ovn"), &flags.bind_socket, &flags.diagnostics_socket] {
+    let saved_firewall = host_firewall::saved::path(flags);
+    for file in
+        [&flags.cni_bin_dir.join("kube-ovn"), &saved_firewall, &flags.bind_socket, &flags.diagnostics_socket]
+    {
         match std::fs::remove_file(file) {
             Ok(()) => done.push(format!("removed {}", file.display())),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}

@@ -117,6 +117,16 @@ pub fn outside_address(cluster: &Cluster, v4: bool) -> Result<IpAddr> {
     found.context("the outside host lacks a family")
 }
 
+/// A node's management addresses.
+pub fn node_addresses(cluster: &Cluster, name: &str) -> Result<Vec<IpAddr>> {
+    Ok(cluster.lab.plan.addresses(lab::plan::Net::Management, cluster.lab.node(name)?.host()))
+}
+
+/// The CIDR of one address.
+pub fn host_cidr(ip: &IpAddr) -> String {
+    format!("{ip}/{}", if ip.is_ipv4() { 32 } else { 128 })
+}
+
 /// The source address that the outside host sees.
 pub fn seen_as(cluster: &Cluster, from: &Source, v4: bool) -> Result<IpAddr> {
     probe::outside(&cluster.lab, from, outside_address(cluster, v4)?)

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use tokio::time::sleep;
 
+pub(super) use self::rules::FIRST_ZONE;
 use self::rules::{Addresses, HOP_TABLE, TABLE};
 use super::context::NodeContext;
 use crate::base::log_dedup::LogDedup;
@@ -78,7 +79,7 @@ fn of_node(node: &str, vips: &Reflector<Layer2Address>) -> Addresses {
 
 /// Deletes the tables, and returns whether they existed. In this order, no packet passes untranslated.
 pub(crate) async fn remove() -> Result<bool> {
-    if nft::has_table(HOP_TABLE).await {
+    if nft::has_table(HOP_TABLE).await? {
         nft::apply(&format!("delete table netdev {HOP_TABLE}\n")).await?;
     }
     Ok(nft::delete_table(TABLE).await?)

@@ -16,7 +16,7 @@ pub(super) const TABLE: &str = "weir-egress";
 pub(super) const HOP_TABLE: &str = "weir-egress-hops";
 
 /// OVN allocates its zones from 1 upward.
-const FIRST_ZONE: u16 = 0xc000;
+pub(in crate::node) const FIRST_ZONE: u16 = 0xc000;
 
 /// The MAC of each address's next hop.
 pub(super) type Addresses = BTreeMap<IpAddr, Mac>;

@@ -4,12 +4,15 @@ mod audit;
 mod distribution;
 mod exemptions;
 mod rules;
+pub(crate) mod saved;
 mod seen;
 
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Context;
 use crds::HostFirewallSpec;
 use tokio::sync::broadcast;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -44,6 +47,8 @@ pub(crate) struct HostFirewall {
     pub(crate) records: Records,
     /// `--node-local-dns-ip`.
     pub(crate) dns_caches: Vec<IpAddr>,
+    /// Where the table is [`saved`].
+    pub(crate) saved: PathBuf,
 }
 
 #[derive(Default)]
@@ -101,7 +106,7 @@ impl HostFirewall {
                 && let Err(error) = self.apply(wanted, &mut state).await
             {
                 self.context
-                    .warn("HostFirewallFailed", format!("failed to apply the HostFirewalls: {error}"));
+                    .warn("HostFirewallFailed", format!("failed to apply the HostFirewalls: {error:#}"));
             }
             let idle =
                 wanted == state.applied && wanted.is_some_and(|own| own.is_empty()) && state.audit.is_done();
@@ -126,9 +131,12 @@ impl HostFirewall {
                 None => LocalAddresses::read(&self.context.host.netlink).await?,
             };
             state.exemptions.update(self, state.addresses.insert(addresses));
-            state.table.ensure(TABLE, &rules::script(&Vec::from_iter(wanted), &state.exemptions)).await?;
+            let script = rules::script(&Vec::from_iter(wanted), &state.exemptions);
+            state.table.ensure(TABLE, &script).await?;
+            saved::write(&self.saved, &script).with_context(|| format!("save {}", self.saved.display()))?;
         } else if edited {
             remove().await?;
+            saved::delete(&self.saved).with_context(|| format!("delete {}", self.saved.display()))?;
             state.addresses = None;
         }
         if edited {

@@ -1,7 +1,8 @@
-//! The node's part in isolating the tenants of routed classes: what OVN's ACLs cannot see or cannot filter.
+//! The node's part in isolating the tenants of routed classes: what OVN's ACLs cannot filter.
+//! [`super::forwarding`] has what they cannot see.
 
-pub(crate) mod forwarding;
 mod ports;
+mod rejections;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use crate::kube::Reflector;
 use crate::kube::routed::{self, Segment};
 
 /// The reason of the node's events.
-const FAILED: &str = "TenantIsolationFailed";
+pub(super) const FAILED: &str = "TenantIsolationFailed";
 
 /// `folder` has OVS's sockets.
 pub(crate) async fn run(
@@ -20,9 +21,5 @@ pub(crate) async fn run(
     client: kube::Client,
     folder: PathBuf,
 ) {
-    tokio::join!(
-        routed::follow(&segments, &context.cluster, &client),
-        forwarding::keep(&context, &segments),
-        ports::keep(&context, &folder),
-    );
+    tokio::join!(routed::follow(&segments, &context.cluster, &client), ports::keep(&context, &folder),);
 }

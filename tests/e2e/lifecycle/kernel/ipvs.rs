@@ -1,4 +1,6 @@
-//! LoadBalancers, HostFirewalls, domain names and flow records, with kube-proxy in IPVS mode.
+//! LoadBalancers, HostFirewalls, routed classes, domain names and flow records, with kube-proxy in IPVS mode.
+
+use std::net::IpAddr;
 
 use anyhow::{Result, ensure};
 use e2e::cluster::{Cluster, SYSTEM};
@@ -7,7 +9,10 @@ use e2e::exposed::{Echo, Exposed, NAME, object, restart};
 use e2e::lifecycle::with_lab;
 use e2e::load_balancer::{addresses, expect_client_address, patch};
 use e2e::manifest::Manifest;
+use e2e::network::node_addresses;
+use e2e::routed;
 use e2e::servers::{PORT, blocked, eventually, reachable};
+use e2e::sockets::Host;
 use e2e::zone::{Zone, name_of};
 use lab::checks::example;
 use lab::checks::probe::{self, Source};
@@ -81,6 +86,39 @@ fn domain_names(stage: &Exposed<'_>) -> Result<()> {
     Ok(())
 }
 
+/// IPVS sends a client's packets on through the output hook, past the forward hook.
+fn routed_class(stage: &Exposed<'_>) -> Result<()> {
+    const NODE_PORT: u16 = 30_701;
+    let cluster = stage.cluster;
+    routed::with_class(cluster, || {
+        let [web] = routed::start(cluster, [["team-a", "guarded", "n1"]])?;
+        Host::pod(cluster, &web)?.serving(&[PORT])?;
+        let mut spec = routed::service_spec("guarded", PORT);
+        spec["type"] = "NodePort".into();
+        (0..2).for_each(|index| spec["ports"][index]["nodePort"] = NODE_PORT.into());
+        routed::create(cluster, "Service", "team-a", "guarded", spec)?;
+
+        let nodes = [node_addresses(cluster, "n1")?, node_addresses(cluster, "n2")?].concat();
+        let outside = Host::lab(cluster, "out")?;
+        let expect = |clients: Vec<IpAddr>, answer| {
+            routed::edit(cluster, json!({"clients": {"hostNetwork": true}, "externalClients": clients}))?;
+            nodes.iter().try_for_each(|ip| outside.expect((*ip, NODE_PORT), answer))
+        };
+        expect(lab::outside::addresses(&cluster.lab), Some("guarded"))?;
+        blocked(cluster, &pod("client"), &nodes, NODE_PORT)?;
+        expect(Vec::new(), None)?;
+
+        let cluster_ips = probe::cluster_ips(&cluster.lab, "team-a", "guarded")?;
+        for ip in cluster_ips {
+            let connect = format!("busybox nc -w 5 {ip} {PORT} </dev/null | grep guarded");
+            eventually("a node to reach the ClusterIP", || {
+                Source::Node("n2".into()).shell(&cluster.lab, &connect)
+            })?;
+        }
+        Ok(())
+    })
+}
+
 /// The kubelet and the daemon keep running.
 fn without_open_vswitch(stage: &Exposed<'_>) -> Result<()> {
     let cluster = stage.cluster;
@@ -125,11 +163,12 @@ fn run(cluster: &Cluster) -> Result<()> {
         ("host", "n2", "host"),
         ("client", "n1", "ovn-default"),
     ])?;
-    let checks: [(&str, Check); 5] = [
+    let checks: [(&str, Check); 6] = [
         ("LoadBalancers", load_balancers),
         ("a HostFirewall", host_firewall),
         ("flow records", flow_records),
         ("domain names", domain_names),
+        ("a routed class", routed_class),
         ("a node without Open vSwitch", without_open_vswitch),
     ];
     // The lab takes minutes to start, so one failure does not end the others.
