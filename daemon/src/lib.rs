@@ -14,7 +14,7 @@
 //! | `records` | flow records, from OVS's IPFIX |
 //! | [`node`] | reconcile loops: initialisation, underlay, external port, host state |
 //! | [`api`] | the CNI socket, health checks and diagnostics |
-//! | `conntrack` | moves long-lived flows when a translation changes |
+//! | `conntrack` | moves long-lived flows when a translation changes, and blocks those that a rule forbids |
 //! | [`proxy`] | the kube-proxy replacement |
 //! | [`run`] | startup, `--check` and `--cleanup` |
 //!

@@ -1,8 +1,9 @@
-//! Deletes the conntrack entries of flows whose translation has changed.
+//! Deletes the conntrack entries of flows whose translation has changed. [`revoked`] blocks those that a rule forbids.
 //!
 //! A flow keeps the addresses that its first packet got for as long as its client keeps sending. OVN can end the flows
 //! of a removed backend, but cannot spare a draining one, and does nothing for NAT or for a new VIP.
 
+pub(crate) mod revoked;
 mod stale;
 mod translations;
 mod zones;

@@ -79,6 +79,9 @@ impl Services {
             folder: daemons::ovs_folder(&flags),
         };
         tasks.keep("stale flow loop", flows.run());
+        let revoked =
+            crate::conntrack::revoked::run(cluster.clone(), ovs.clone(), daemons::ovs_folder(&flags));
+        tasks.keep("revoked flow loop", revoked);
         let sessions = bgp::Reporter {
             node: flags.node_name(),
             namespace,

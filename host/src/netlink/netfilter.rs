@@ -55,6 +55,11 @@ pub(super) fn attribute(bytes: &[u8], wanted: u16) -> Option<&[u8]> {
     attributes(bytes).find(|(kind, _)| *kind == wanted).map(|(_, value)| value)
 }
 
+/// An attribute of 32 bits; 0 if it is missing.
+fn number(bytes: &[u8], wanted: u16) -> u32 {
+    attribute(bytes, wanted).and_then(|value| value.try_into().ok()).map_or(0, u32::from_be_bytes)
+}
+
 /// Reads `CTA_TUPLE_IP` and `CTA_TUPLE_PROTO`.
 fn tuple(bytes: &[u8]) -> Option<(u8, Tuple)> {
     let (addresses, transport) = (attribute(bytes, 1)?, attribute(bytes, 2)?);
@@ -109,8 +114,18 @@ impl Netfilter {
     /// # Errors
     /// If the netlink request fails.
     pub fn flows(&self, mut each: impl FnMut(Flow)) -> Result<()> {
+        self.marked_flows(|flow, _| each(flow))
+    }
+
+    /// Calls `each` with every entry and its mark.
+    ///
+    /// # Errors
+    /// If the netlink request fails.
+    pub fn marked_flows(&self, mut each: impl FnMut(Flow, u32)) -> Result<()> {
         self.request("list conntrack entries", GET_FLOWS, NLM_F_DUMP, &[0; 4], |_, body| {
-            Flow::parse(body).into_iter().for_each(&mut each);
+            if let Some(flow) = Flow::parse(body) {
+                each(flow, number(body, MARK));
+            }
         })
     }
 
@@ -120,14 +135,12 @@ impl Netfilter {
     /// If the netlink request fails.
     pub fn open_flows(&self, mut each: impl FnMut(Flow, u32)) -> Result<()> {
         self.request("list conntrack entries", GET_FLOWS, NLM_F_DUMP, &[0; 4], |_, body| {
-            let number =
-                |kind| attribute(body, kind).and_then(|it| it.try_into().ok()).map_or(0, u32::from_be_bytes);
             let tcp_state = attribute(body, PROTOCOL_STATE).and_then(|it| attribute(attribute(it, 1)?, 1));
-            if number(STATUS) & SEEN_REPLY != 0
+            if number(body, STATUS) & SEEN_REPLY != 0
                 && tcp_state.is_none_or(|state| state == [ESTABLISHED])
                 && let Some(flow) = Flow::parse(body)
             {
-                each(flow, number(MARK));
+                each(flow, number(body, MARK));
             }
         })
     }

@@ -13,7 +13,8 @@ use super::{BR_INT, Ovs};
 use crate::host::netlink::{Flow, Netfilter};
 
 /// OVN's `ct_mark.blocked`.
-const BLOCKED: u32 = 1;
+pub(crate) const BLOCKED: u32 = 1;
+const UDP: u8 = 17;
 
 /// What open connections that differ only in their source port have in common.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,7 +59,26 @@ pub(crate) async fn open_connections(
     .await?
 }
 
-fn zones(ovs: &Ovs, wanted: impl Fn(&str) -> bool) -> HashMap<u16, Arc<str>> {
+/// All UDP entries outside the host's zone, with their marks.
+pub(crate) async fn udp_flows(ovs: &Ovs, folder: &Path) -> anyhow::Result<Vec<(Flow, u32)>> {
+    let is_wanted = |flow: &Flow| flow.protocol == UDP && flow.zone != 0;
+    if ovs.view().is_userspace() {
+        return Ok(userspace::open_flows(folder)
+            .await?
+            .into_iter()
+            .filter(|(flow, _)| is_wanted(flow))
+            .collect());
+    }
+    tokio::task::spawn_blocking(move || {
+        let mut all = Vec::new();
+        Netfilter::open()?.marked_flows(|flow, mark| all.extend(is_wanted(&flow).then_some((flow, mark))))?;
+        Ok(all)
+    })
+    .await?
+}
+
+/// The names of the `wanted` logical ports, by their zones.
+pub(crate) fn zones(ovs: &Ovs, wanted: impl Fn(&str) -> bool) -> HashMap<u16, Arc<str>> {
     let view = ovs.view();
     let ids = view.bridge(BR_INT).and_then(|bridge| bridge.get("external_ids"));
     let zone = |(key, id): (&str, &str)| {

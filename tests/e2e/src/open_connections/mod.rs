@@ -1,6 +1,7 @@
 //! Edits of every kind of rule under open TCP and UDP streams. What an edit forbids stops, and the rest goes on.
 
 mod objects;
+mod one_way;
 mod rules;
 
 use std::collections::BTreeSet;
@@ -13,6 +14,7 @@ use lab::checks::probe;
 use rand::Rng;
 use rand::rngs::StdRng;
 
+pub use self::one_way::one_way_streams_follow_the_rules;
 pub use self::rules::Kind;
 use self::rules::NAMESPACE;
 use crate::cluster::{Cluster, PATIENCE};
