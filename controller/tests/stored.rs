@@ -71,6 +71,12 @@ fn rejects_new_connections(new: &Row, old: &Row) -> bool {
         && kept.iter().all(|column| new.get(column) == old.get(column))
 }
 
+/// Whether a policy of an EgressIP has a successor that differs only in sparing replies.
+fn skips_replies(new: &Row, old: &Row) -> bool {
+    old.str("match").is_some_and(|before| new.str("match") == Some(&format!("{before} && pkt.mark[5] == 0")))
+        && ["action", "priority", "nexthops"].iter().all(|column| new.get(column) == old.get(column))
+}
+
 /// Whether an ACL of a link's way out has a successor below those for private ranges.
 fn is_ranked_lower(new: &Row, old: &Row) -> bool {
     old.map_get("external_ids", "parent").is_some_and(|switch| switch.starts_with("weir_inner_"))
@@ -155,6 +161,7 @@ async fn open_with(
                 || rows(&after)
                     .any(|new| is_ranked_lower(new, old) || narrows_open_connections(new, old))
                 || is_unused_set(old, &after)
+                || rows(&after).any(|new| skips_replies(new, old))
                 || is_divided(old, &after)
                 || is_merged(old, &after)
                 || rows(&after).any(|new| rejects_new_connections(new, old)) => {}

@@ -4,6 +4,9 @@
 /// among the addresses of its join port.
 pub const HOP_MAC_PREFIX: &str = "fe:ff:ff";
 
+/// The packet mark that OVN gives a pod's replies, which neither an EgressIP nor `natOutgoing` translates.
+pub const REPLY_MARK: u32 = 0x20;
+
 const SET_PREFIX: &str = "weir_egress.";
 
 /// The common name of a pair of an EgressIP's address sets. `role` has no dot.

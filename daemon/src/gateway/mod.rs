@@ -24,6 +24,7 @@ mod replies;
 mod routes;
 mod rules;
 mod sets;
+mod source_ports;
 mod state;
 
 pub use crate::telemetry::metrics::Counted;
@@ -36,7 +37,7 @@ pub(crate) use inputs::designated;
 pub(crate) use inputs::prefixes;
 pub use inputs::{Clamp, Config, Inputs, JoinInput, NatPolicy, SubnetInput, UnderlayInput};
 pub use objects::Objects;
-pub(crate) use objects::selects;
+pub(crate) use objects::{selects, underlay};
 pub use routes::{HostRoute, RouteChanges};
 pub use state::{FamilyRules, HostChanges, HostState, Observed};
 

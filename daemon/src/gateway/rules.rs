@@ -19,7 +19,7 @@ use super::matches::{
     not_from, not_to, reject, rule, set_mark, to,
 };
 use super::sets::{overlay, policy_sets};
-use super::{KUBELET_PORT, obsolete, probes, replies};
+use super::{KUBELET_PORT, obsolete, probes, replies, source_ports};
 use crate::host::firewall::{DesiredTable, Family, Jump, Rule, Table};
 
 /// `-m multiport` takes fifteen ports; a range counts twice.
@@ -116,7 +116,7 @@ fn nat(inputs: &Inputs, rerouted: &BTreeSet<IpNet>, family: Family, names: &Name
         ("OVN-PREROUTING".to_owned(), nat_prerouting(inputs, family, names)),
         ("OVN-OUTPUT".to_owned(), nat_output(inputs, family, names)),
         ("OVN-POSTROUTING".to_owned(), nat_postrouting(inputs, rerouted, family, names, random)),
-        ("OVN-MASQUERADE".to_owned(), vec![Rule::new(CLEAR), Rule::new(format!("-j MASQUERADE{random}"))]),
+        ("OVN-MASQUERADE".to_owned(), source_ports::masquerade(inputs, names, random)),
     ]);
     nat_policy(inputs, family, &mut chains);
     let prerouting =
@@ -202,16 +202,14 @@ fn nat_postrouting(
     let masquerade = "-j OVN-MASQUERADE";
     let mut rules = Vec::new();
     if let Some(ip) = inputs.node_ip(family) {
-        let snat = format!("-j SNAT --to-source {ip}{random}");
-        rules.push(rule(&[&from(&names.services), &to(&names.subnets), &marked(MASQUERADE), &snat]));
+        let matching = [from(&names.services), to(&names.subnets), marked(MASQUERADE)].join(" ");
+        rules.extend(source_ports::as_this_node(&matching, ip, random));
     }
     rules.extend([
         rule(&[&marked(MASQUERADE), masquerade]),
         rule(&[&from(&names.subnets), &to(&names.subnets), masquerade]),
-        // A NodePort with externalTrafficPolicy Local or a hostPort, called by another node: OVN would
-        // route the reply straight to that node, past the DNAT here.
-        rule(&[&from(&names.other_node), &to(&names.subnets), "-m conntrack --ctstate DNAT", masquerade]),
     ]);
+    rules.extend(source_ports::from_other_nodes(names));
     rules.extend(replies::rules(inputs, rerouted, family, names, "-m conntrack --ctstate DNAT"));
     if local_ipvs_balancers(inputs, family).is_some() {
         // IPVS does not set that state.
@@ -221,6 +219,7 @@ fn nat_postrouting(
         rule(&[&marked(LOCAL_ONLY), &to(&names.distributed), "-j RETURN"]),
         rule(&[&marked(LOCAL_ONLY), masquerade]),
     ]);
+    rules.extend(source_ports::from_this_node(inputs, names));
     rules.extend(nat_outgoing(inputs, family, names, random));
     rules
 }
@@ -430,6 +429,7 @@ fn mangle(inputs: &Inputs, family: Family, names: &Names) -> DesiredTable {
             "-m tcp --tcp-flags SYN NONE -m conntrack --ctstate NEW -j DROP",
         ]));
     }
+    rules.extend(source_ports::take_over_from_proxy(inputs, names));
     if let Some(clamp) = &inputs.config.clamp {
         // The headers of IP and TCP.
         let headers = if family == Family::V4 { 40 } else { 60 };

@@ -20,7 +20,7 @@ fn per_family<T>(cluster: &Cluster, value: impl Fn(bool) -> T) -> Vec<T> {
 }
 
 /// Subnet `lan` on VLAN 100. The first nine addresses are left to the lab's hosts.
-fn lan(cluster: &Cluster, mut spec: Value) -> Result<Made<'_>> {
+pub(crate) fn lan(cluster: &Cluster, mut spec: Value) -> Result<Made<'_>> {
     let mut made = Made::new(cluster);
     made.object("ProviderNetwork", "provider-networks", "trunk", json!({ "defaultInterface": "eth2" }))?;
     made.object("Vlan", "vlans", "lan", json!({ "id": 100, "provider": "trunk" }))?;

@@ -64,6 +64,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     previous_plugin::route(config, name, &allocation, &mut facts);
     to_local_dns(config, name, &allocation, &mut facts);
     own_node::allow(view, name, own_node::addresses(&node, &allocation).iter(), &mut facts);
+    own_node::return_forwarded(view, name, &node, &allocation, &mut facts);
     probe_sources::admit(view, name, &allocation, &mut facts);
     pod_egress(&config.cluster_router, name, &allocation, &mut facts);
     object_fields(&object, &node, &join, &allocation, &mut facts);

@@ -223,7 +223,11 @@ fn interface(
         }
         if nic.provider == keys::DEFAULT_PROVIDER {
             previous_plugin::check_subnet(view.config(), object, pod, &allocation.subnet, facts);
-            eip = nat::pod::add(view, object, serving, &allocation, facts);
+            match nat::pod::add(view, object, serving, &allocation, facts) {
+                nat::pod::Egress::Usual => {}
+                nat::pod::Egress::Translated(addresses) => eip = Some(addresses),
+                nat::pod::Egress::Dropped => rerouted = true,
+            }
         }
         for problem in
             port_options::problem(&pod.requests).into_iter().chain(port_options::warnings(&pod.requests))
@@ -374,7 +378,7 @@ fn north_gateway(
     let mut count = 0;
     for ip in allocation.ips() {
         if let Some(hop) = hops.iter().find(|hop| hop.is_ipv4() == ip.is_ipv4()) {
-            steering::pod(view, &allocation.subnet, ip, hop, facts);
+            steering::pod(view, object, &allocation.subnet, ip, Some(hop), facts);
             count += 1;
         }
     }

@@ -7,7 +7,7 @@ use crds::net::DualIps;
 
 use super::acl::Direction;
 use super::admin_policy::{self, Part};
-use super::{egress_ip, gateway, peer_sets, policy, policy_gaps, revocation, rows, steering};
+use super::{egress_ip, gateway, peer_sets, policy, revocation, rows, steering};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::isolation::OVER_BUDGET;
@@ -27,7 +27,7 @@ pub(super) struct Port<'a> {
     pub(super) grouped: bool,
 }
 
-/// Adds the memberships of one interface. Returns whether an egress gateway or an EgressIP selects it.
+/// Adds the memberships of one interface. Returns whether its replies leave through an egress gateway or an EgressIP.
 pub(super) fn join(
     view: &dyn View,
     (pod, uid): (&ObjectRef, &Arc<str>),
@@ -65,7 +65,6 @@ pub(super) fn join(
             Some(owner) if owner.kind == Kind::VpcEgressGateway => gateways.push(owner),
             Some(owner) if owner.kind == Kind::EGRESS_IP => egress_ips.push(owner),
             Some(owner) if owner.kind == Kind::NetworkPolicy && config.enable_np => {
-                policy_gaps::underlay(view, owner, provider, &allocation.subnet, facts);
                 let groups = policy::port_groups(view, owner);
                 facts.members.extend(groups.iter().map(|group| rows::member(&group.key, &allocation.port)));
                 if !groups.is_empty() {

@@ -7,16 +7,19 @@ use std::net::IpAddr;
 use crds::keys;
 use crds::net::{self, Family};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+use ovsdb::Value;
 
 use super::report::{self, Outcome, invalid};
 use super::{acl, rows};
 use crate::compile::view::View;
-use crate::model::compiled::Facts;
+use crate::model::compiled::{Facts, Kind, ObjectRef, RowKey, Table};
 use crate::model::strings::digest;
 use crate::model::validate;
 
 /// The low bits of a source address that choose its next hop.
 const BITS: u8 = 6;
+/// The lowest priority of an EgressIP's policies.
+pub(super) const EGRESS_IP: i64 = 29160;
 
 /// The CIDRs of a subnet.
 pub(super) fn cidrs(view: &dyn View, subnet: &str) -> Vec<IpNet> {
@@ -72,18 +75,55 @@ pub(super) fn outbound(view: &dyn View, vpc: &str, family: Family, matching: &st
     }
 }
 
-/// Gives one address of a pod in the default VPC a next hop of its own.
-pub(super) fn pod(view: &dyn View, subnet: &str, source: IpAddr, hop: IpAddr, facts: &mut Facts) {
+/// Gives one address of a pod in the default VPC a next hop of its own, or drops what it sends to the outside.
+///
+/// The pod's author chooses that, so it ranks below an administrator's EgressIP that selects the pod.
+pub(super) fn pod(
+    view: &dyn View,
+    pod: &ObjectRef,
+    subnet: &str,
+    source: IpAddr,
+    hop: Option<IpAddr>,
+    facts: &mut Facts,
+) {
     let (router, family) = (&view.config().cluster_router, Family::of(&source));
     let matching = outbound(view, router, family, &format!("{}.src == {source}", acl::ip(family)));
-    rows::policy(
-        facts,
-        router,
-        rows::NORTH_GATEWAY,
-        &matching,
-        Some(hop),
-        &[("subnet", subnet), rows::POD_OWNER],
-    );
+    let memberships = view.stores().memberships(&pod.namespace, &pod.name);
+    let mut owners = memberships.iter().filter_map(|(target, _)| target.owner.as_ref());
+    let has_egress_ip = owners.any(|owner| owner.kind == Kind::EGRESS_IP);
+
+    if hop.is_some() && !has_egress_ip {
+        rows::policy(
+            facts,
+            router,
+            rows::NORTH_GATEWAY,
+            &matching,
+            hop,
+            &[("subnet", subnet), rows::POD_OWNER],
+        );
+        return;
+    }
+    // The next hop of one annotation outranks the failure of another.
+    let highest = if has_egress_ip { EGRESS_IP - 1 } else { rows::NORTH_GATEWAY };
+    reroute_or_drop(router, highest - i64::from(hop.is_none()), &matching, hop, facts);
+}
+
+/// A policy that drops its traffic while it has no next hop.
+pub(super) fn reroute_or_drop(
+    router: &str,
+    priority: i64,
+    matching: &str,
+    hop: Option<IpAddr>,
+    facts: &mut Facts,
+) {
+    let key = rows::policy_key(router, priority, matching);
+    rows::child(Table::Policy, &key, RowKey::new(Table::LogicalRouter, router), "policies")
+        .whole("priority", Value::integer(priority))
+        .whole("match", Value::string(matching))
+        .whole("action", Value::string(if hop.is_some() { "reroute" } else { "drop" }))
+        .whole("nexthops", Value::strings(hop.map(|hop| hop.to_string())))
+        .ids(&[rows::RULE_OWNER])
+        .add(facts);
 }
 
 /// Says in a pod's IP object that its traffic does not leave through its node, and which EIP it has.

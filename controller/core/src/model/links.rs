@@ -54,6 +54,8 @@ pub(crate) enum Link {
     ServiceIn(Arc<str>),
     /// A Service with a LoadBalancer address or `externalIPs`.
     ExternalAddresses,
+    /// A Subnet that has a Vlan.
+    WithVlan,
     /// A Subnet of a routed class.
     Segment,
     /// The segment of an IPPool that is a block.
@@ -233,6 +235,7 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
         }
         Object::Subnet(subnet) => {
             links.extend(routed::is_segment(&meta.name).then_some(Link::Segment));
+            links.extend((!subnet.spec.vlan.is_empty()).then_some(Link::WithVlan));
             let has_pods = *meta.name != *crds::service_link::SUBNET;
             links
                 .extend((has_pods && subnet.spec.enable_lb == Some(false)).then_some(WITHOUT_LOAD_BALANCERS));

@@ -13,6 +13,7 @@ pub(super) mod hop;
 mod placement;
 pub(super) mod pods;
 mod policies;
+pub(super) mod replies;
 
 use std::net::IpAddr;
 use std::sync::Arc;

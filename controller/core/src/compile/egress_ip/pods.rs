@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use crds::egress::set_name;
 
 use super::policies::{ALL, FIRST};
+use super::replies;
 use crate::compile::view::View;
 use crate::compile::{rows, steering};
 use crate::model::compiled::{Facts, ObjectRef};
@@ -13,6 +14,7 @@ use crate::model::watched::EgressIp;
 
 #[derive(Default)]
 pub(in crate::compile) struct Joined {
+    /// Its replies go to the EgressIP's node too, so its own node must masquerade its clients.
     pub(in crate::compile) is_steered: bool,
     /// Why one of the EgressIPs does not apply in full.
     pub(in crate::compile) warning: Option<String>,
@@ -42,6 +44,7 @@ pub(in crate::compile) fn join(
         unrouted.map(|problem| format!("EgressIP {} has no effect: {}", oldest.meta.name, problem.message));
 
     let addresses: Vec<IpAddr> = addresses.collect();
+    let is_steered = !replies::join(view, subnet, &addresses, facts);
     let mut enter = |name: &str, role| {
         facts.entries.extend(addresses.iter().map(|ip| rows::address(&set_name(name, role), *ip)));
     };
@@ -50,7 +53,7 @@ pub(in crate::compile) fn join(
     if objects.len() == 1 {
         enter(&oldest.meta.name, ALL);
         enter(&oldest.meta.name, FIRST);
-        return Joined { is_steered: true, warning };
+        return Joined { is_steered, warning };
     }
 
     let mut older: Vec<(&str, EgressSettings)> = Vec::new();
@@ -69,5 +72,5 @@ pub(in crate::compile) fn join(
         }
         older.push((name, settings));
     }
-    Joined { is_steered: true, warning }
+    Joined { is_steered, warning }
 }

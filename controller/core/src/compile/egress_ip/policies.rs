@@ -4,21 +4,20 @@ use std::net::IpAddr;
 
 use crds::egress::set_name;
 use crds::net::Family;
-use ovsdb::Value;
 
-use super::Egress;
+use super::{Egress, replies};
 use crate::compile::acl::{self, FAMILIES};
 use crate::compile::rows::{self, RULE_OWNER};
 use crate::compile::steering;
-use crate::model::compiled::{Facts, RowKey, Table};
+use crate::model::compiled::{Facts, Table};
 
 /// The sets of all selected pods. Their policies take over at once when an older EgressIP is deleted.
 pub(super) const ALL: &str = "all";
 /// The sets of the pods for which no older EgressIP competes. Their policies have the next higher priority.
 pub(super) const FIRST: &str = "first";
 
-const ANY_DESTINATION: i64 = 29160;
-const LISTED_DESTINATIONS: i64 = 29162;
+const ANY_DESTINATION: i64 = steering::EGRESS_IP;
+const LISTED_DESTINATIONS: i64 = ANY_DESTINATION + 2;
 
 pub(super) fn add(egress: &Egress<'_>, hops: &[IpAddr], facts: &mut Facts) {
     let router = &egress.view.config().cluster_router;
@@ -38,18 +37,12 @@ pub(super) fn add(egress: &Egress<'_>, hops: &[IpAddr], facts: &mut Facts) {
                 None if destinations.is_empty() => format!("{ip}.src == ${set}"),
                 None => continue,
             };
-            policy(router, priority, &steering::outbound(egress.view, router, family, &matching), hop, facts);
+            let matching = format!(
+                "{} && {}",
+                steering::outbound(egress.view, router, family, &matching),
+                replies::unmarked()
+            );
+            steering::reroute_or_drop(router, priority, &matching, hop.copied(), facts);
         }
     }
-}
-
-fn policy(router: &str, priority: i64, matching: &str, hop: Option<&IpAddr>, facts: &mut Facts) {
-    let key = rows::policy_key(router, priority, matching);
-    rows::child(Table::Policy, &key, RowKey::new(Table::LogicalRouter, router), "policies")
-        .whole("priority", Value::integer(priority))
-        .whole("match", Value::string(matching))
-        .whole("action", Value::string(if hop.is_some() { "reroute" } else { "drop" }))
-        .whole("nexthops", Value::strings(hop.map(ToString::to_string)))
-        .ids(&[RULE_OWNER])
-        .add(facts);
 }

@@ -15,17 +15,27 @@ use crate::model::links::Link;
 use crate::model::projected::{Allocation, EipType, PodView, SharedUnit};
 use crate::model::watched::{Node, OvnEip, Pod};
 
-/// Adds the NAT rows of a pod's default interface, and the policies that lead to them. A pod whose annotation
-/// cannot be served gets an event and keeps its usual egress. Returns the annotation if it is served.
+/// What becomes of a pod's traffic to the outside.
+pub(in crate::compile) enum Egress<'a> {
+    Usual,
+    /// It gets the addresses of this annotation.
+    Translated(&'a str),
+    /// The annotation cannot be served, and the pod must not leave with its node's address instead.
+    Dropped,
+}
+
+/// Adds the NAT rows of a pod's default interface, and the policies that lead to them.
 pub(in crate::compile) fn add<'a>(
     view: &dyn View,
     object: &ObjectRef,
     pod: &'a PodView,
     allocation: &Allocation,
     facts: &mut Facts,
-) -> Option<&'a str> {
+) -> Egress<'a> {
     let requested = |key| Some((key, pod.requests.get(key)?.trim())).filter(|(_, text)| !text.is_empty());
-    let (key, text) = requested(keys::EIP).or_else(|| requested(keys::SNAT))?;
+    let Some((key, text)) = requested(keys::EIP).or_else(|| requested(keys::SNAT)) else {
+        return Egress::Usual;
+    };
     let (router, subnet) = (&view.config().cluster_router, &view.config().external_gateway_switch);
     let external = view.subnet(subnet);
     if let Some(refusal) =
@@ -38,14 +48,16 @@ pub(in crate::compile) fn add<'a>(
             &format!("annotation {key} has no effect"),
             facts,
         );
-        return None;
+        return Egress::Usual;
     }
     let pairs = match check(view, pod, allocation, key, text) {
         Ok(pairs) => pairs,
         Err(problem) => {
-            let message = format!("annotation {key}: {}", problem.message);
+            let is_dropped = drop_outbound(view, object, allocation, text, facts);
+            let effect = if is_dropped { "; the pod's traffic to the outside is dropped" } else { "" };
+            let message = format!("annotation {key}: {}{effect}", problem.message);
             rows::warning(facts, object, &pod.uid, "PodNetworkUpdateFailed", &message);
-            return None;
+            return if is_dropped { Egress::Dropped } else { Egress::Usual };
         }
     };
     for (external, internal) in pairs {
@@ -56,12 +68,36 @@ pub(in crate::compile) fn add<'a>(
             super::snat(router, external, internal.into(), facts);
         }
         if let Some(gateway) = super::external_gateway(view, subnet, internal) {
-            steering::pod(view, &allocation.subnet, internal, gateway, facts);
+            steering::pod(view, object, &allocation.subnet, internal, Some(gateway), facts);
             super::resolve(router, subnet, gateway, facts);
         }
     }
     rows::need(facts, SharedUnit::Announce(router.clone(), subnet.clone()));
-    Some(text)
+    Egress::Translated(text)
+}
+
+/// Drops the families that the annotation names, or all if it names none of the pod's. Returns false for a pod whose
+/// traffic does not pass the default VPC's router.
+fn drop_outbound(
+    view: &dyn View,
+    object: &ObjectRef,
+    allocation: &Allocation,
+    text: &str,
+    facts: &mut Facts,
+) -> bool {
+    let in_default_vpc =
+        view.subnet(&allocation.subnet).is_some_and(|it| *it.spec.vpc == *view.config().cluster_router);
+    if !in_default_vpc || steering::check_routed(view, &allocation.subnet).is_err() {
+        return false;
+    }
+
+    let named = net::parse_dual_ips(text).unwrap_or_default();
+    let is_named = |own: &IpAddr| named.iter().any(|ip| ip.is_ipv4() == own.is_ipv4());
+    let names_any = allocation.ips().any(|own| is_named(&own));
+    for own in allocation.ips().filter(|own| is_named(own) || !names_any) {
+        steering::pod(view, object, &allocation.subnet, own, None, facts);
+    }
+    true
 }
 
 /// The external and internal address of each family.

@@ -9,7 +9,6 @@ use crate::compile::{balancer, rows};
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::links::WITHOUT_LOAD_BALANCERS;
 use crate::model::projected::SubnetView;
-use crate::model::watched::{Parsed, PolicySpec};
 
 pub(super) const REASON: &str = "PolicyDegraded";
 
@@ -50,25 +49,4 @@ pub(in crate::compile) fn without_load_balancers(
          rules see the node instead of the client. Enable load balancers, or name those addresses"
     );
     rows::warning(facts, policy, uid, REASON, &message);
-}
-
-/// Warns if a NetworkPolicy isolates an interface that its node reaches from its own address, which is always allowed.
-pub(in crate::compile) fn underlay(
-    view: &dyn View,
-    policy: &ObjectRef,
-    provider: &str,
-    subnet: &str,
-    facts: &mut Facts,
-) {
-    if provider == keys::DEFAULT_PROVIDER
-        && view.subnet(subnet).is_some_and(|subnet| !subnet.has_logical_gateway())
-        && let Some(parsed) = view.stores().get::<Parsed<PolicySpec>>(&policy.namespace, &policy.name)
-        && parsed.spec.ingress.is_some()
-    {
-        let message = format!(
-            "in the underlay Subnet {subnet}, ingress rules do not apply to what a pod's own node masquerades: \
-             hostPorts, NodePorts, LoadBalancers and, without u2oInterconnection, its overlay pods"
-        );
-        rows::warning(facts, policy, &parsed.spec.uid, REASON, &message);
-    }
 }

@@ -7,7 +7,7 @@ pub(crate) mod gateway;
 pub(super) mod localnet;
 pub(crate) mod querier;
 pub(super) use localnet::network_problem;
-mod replies;
+pub(super) mod replies;
 mod spec;
 pub(super) mod stateless;
 mod status;

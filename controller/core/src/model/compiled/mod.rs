@@ -54,6 +54,8 @@ impl RowKey {
                     VIP_SET,
                     PREVIOUS_SET,
                     RANGES_SET,
+                    NODE_SET,
+                    REPLY_SET,
                 ]
                 .iter()
                 .any(|set| self.key.starts_with(set))
@@ -77,6 +79,10 @@ pub(crate) const LINK_SET: &str = "weir_link_";
 pub(crate) const VIP_SET: &str = "weir_distributed_vips";
 /// Name prefix of the address sets of a node's pods that still use the previous plugin.
 pub(crate) const PREVIOUS_SET: &str = "weir_previous.";
+/// Name prefix of the address sets of the nodes' InternalIPs.
+pub(crate) const NODE_SET: &str = "weir_node_addresses";
+/// Name prefix of the address sets of the pods whose replies skip their EgressIP.
+pub(crate) const REPLY_SET: &str = "weir_egress_replies.";
 /// Name prefix of the address sets of block lists.
 pub(crate) const BLOCKED_SET: &str = "weir_blocked_";
 /// Name prefix of the port groups and address sets of SecurityGroups.

@@ -43,6 +43,10 @@ pub(crate) enum SharedUnit {
     Revocation(Arc<str>, &'static str),
     /// The ACLs that keep packets for the CIDRs of TenantNetworks off the physical network.
     TenantRanges,
+    /// The rows that mark the replies of EgressIPs' pods in a subnet.
+    EgressReplies(Arc<str>),
+    /// The address sets of the nodes' InternalIPs.
+    NodeAddresses,
     /// The policies by which virtual IPs leave through the node of the pod that holds them.
     VipEgress,
 }

@@ -155,14 +155,21 @@ fn without(row: &Row, gone: &BTreeSet<ovsdb::Uuid>) -> Vec<(String, Column)> {
 }
 
 /// The rows that Weir adds for a private subnet, distributed subnets and a node, as table and name or match.
-const BESIDE: [(&str, &str); 9] = [
+const BESIDE: [(&str, &str); 12] = [
     ("ACL", "ct.est && ct_mark.blocked == 1"),
     ("ACL", "ct.est && ct_mark.blocked == 1"),
     ("ACL", "ip"),
     ("ACL", "ip4.src == $weir_nodes_v4"),
     ("ACL", "ip4.src == 100.64.0.0/16"),
+    ("Address_Set", "weir_node_addresses.ip4"),
+    ("Address_Set", "weir_node_addresses.ip6"),
     ("Address_Set", "weir_nodes_v4"),
     ("Chassis_Template_Var", ""),
+    (
+        "Logical_Router_Policy",
+        "ip4.dst == $weir_node_addresses.ip4 && is_chassis_resident(\"node-n-1\") && ((tcp.src == 0/0x8000 && tcp.dst == 0xf000/0xf000) \
+         || (udp.src == 0/0x8000 && udp.dst == 0xf000/0xf000) || (sctp.src == 0/0x8000 && sctp.dst == 0xf000/0xf000))",
+    ),
     ("Logical_Router_Policy", "ip4.src == $weir_distributed.n.1_ip4"),
     ("Port_Group", "weir_distributed.n.1"),
 ];

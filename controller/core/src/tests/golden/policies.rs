@@ -50,7 +50,8 @@ fn selected(bench: &Bench, policy: &str) -> Vec<String> {
 }
 
 fn addresses(bench: &Bench) -> Vec<String> {
-    let sets = bench.rows("Address_Set");
+    let mut sets = bench.rows("Address_Set");
+    sets.retain(|set| !super::private_subnets::NODE_SETS.contains(&set.str("name").unwrap()));
     sets.iter().flat_map(|row| row.get("addresses").unwrap().set_strings()).map(str::to_owned).collect()
 }
 

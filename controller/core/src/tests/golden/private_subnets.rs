@@ -11,6 +11,9 @@ use crate::tests::sim::Bench;
 
 /// One address set allows all nodes into private subnets. It follows the nodes and exists only while a
 /// private subnet needs it.
+/// The sets that every cluster has.
+pub(super) const NODE_SETS: [&str; 2] = ["weir_node_addresses.ip4", "weir_node_addresses.ip6"];
+
 #[rstest]
 #[case(Families::V4, &["weir_nodes_v4"])]
 #[case(Families::V6, &["weir_nodes_v6"])]
@@ -27,10 +30,11 @@ fn nodes_enter_private_subnets_by_one_set_of_their_addresses(
         json!({ "cidrBlock": cidr, "private": true })
     };
     add(&mut bench, &subnet("s"), spec(0));
-    assert_eq!(names(&bench, "Address_Set"), sets);
+    let all_sets = [&NODE_SETS, sets].concat();
+    assert_eq!(names(&bench, "Address_Set"), all_sets);
     let content = |bench: &Bench| {
         let replica = bench.db.replica();
-        let rows = replica.table("Address_Set").unwrap().rows();
+        let rows = replica.rows("Address_Set").filter(|row| sets.contains(&row.str("name").unwrap()));
         let mut all: Vec<String> =
             rows.flat_map(|row| row.get("addresses").unwrap().set_strings()).map(str::to_owned).collect();
         all.sort();
@@ -52,7 +56,7 @@ fn nodes_enter_private_subnets_by_one_set_of_their_addresses(
     add(&mut bench, &subnet("t"), spec(1));
     assert_eq!(
         (names(&bench, "Address_Set"), acls(&bench)),
-        (sets.iter().map(ToString::to_string).collect(), 2 * one)
+        (all_sets.iter().map(ToString::to_string).collect(), 2 * one)
     );
     assert_eq!(content(&bench), families.pick("192.0.2.11", "2001:db8::11"));
     for name in ["s", "t"] {
@@ -67,7 +71,7 @@ fn nodes_enter_private_subnets_by_one_set_of_their_addresses(
     let mut spec = spec(2);
     spec["vpc"] = json!("blue");
     add(&mut bench, &subnet("b"), spec);
-    assert!(names(&bench, "Address_Set").is_empty());
+    assert_eq!(names(&bench, "Address_Set"), NODE_SETS);
 }
 
 /// Virtual IPs are neither allocated nor requestable. One that a pod already has becomes virtual when the pod

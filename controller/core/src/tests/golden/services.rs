@@ -346,9 +346,10 @@ fn switching_load_balancers_off_leaves_services_to_kube_proxy() {
 
     let mut bench = with_service();
     restart_with(&mut bench, |config| config.enable_lb = false);
-    for table in ["Load_Balancer", "ACL", "Address_Set"] {
+    for table in ["Load_Balancer", "ACL"] {
         assert_eq!(names(&bench, table), [""; 0], "{table}");
     }
+    assert_eq!(names(&bench, "Address_Set"), super::private_subnets::NODE_SETS);
 }
 
 #[test]

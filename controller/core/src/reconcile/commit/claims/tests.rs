@@ -110,7 +110,11 @@ fn desired_rows_match_kube_ovn() {
         more,
         [
             "Logical_Router_Policy ovn-cluster|29000|ip4.src == $weir_distributed.n.1_ip4",
+            "Logical_Router_Policy ovn-cluster|30001|ip4.dst == $weir_node_addresses.ip4 && is_chassis_resident(\"node-n-1\") && ((tcp.src == 0/0x8000 && tcp.dst == 0xf000/0xf000) \
+             || (udp.src == 0/0x8000 && udp.dst == 0xf000/0xf000) || (sctp.src == 0/0x8000 && sctp.dst == 0xf000/0xf000))",
             "Port_Group weir_distributed.n.1",
+            "Address_Set weir_node_addresses.ip4",
+            "Address_Set weir_node_addresses.ip6",
             "Address_Set weir_nodes_v4",
             "ACL Logical_Switch:sub1|to-lport|2|1001|ip4.src == $weir_nodes_v4",
             "ACL Logical_Switch:sub1|to-lport|2|1001|ip4.src == 100.64.0.0/16",

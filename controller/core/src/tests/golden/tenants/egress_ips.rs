@@ -115,3 +115,26 @@ fn the_oldest_of_two_goes_first_and_custom_vpcs_are_left_out() {
     assert_eq!(filled_sets(&bench), ["all.new", "first.new"]);
     assert_quiet(&mut bench);
 }
+
+#[test]
+fn it_outranks_a_pods_annotations_and_a_failed_eip_drops() {
+    let mut bench = with_pool();
+    bench.add_pod_with("gateway", "n-1", json!({ "ovn.kubernetes.io/north_gateway": "100.64.0.2" }));
+    bench.add_pod_with("eip", "n-1", json!({ "ovn.kubernetes.io/eip": "198.51.100.7" }));
+    bench.settle();
+    let of_pods = |bench: &Bench| -> Vec<String> {
+        let policies = columns(bench, "Logical_Router_Policy", &["priority", "action", "match"]);
+        policies.iter().filter_map(|line| Some(line.split_once(" ip4.src == 10.16.")?.0.into())).collect()
+    };
+    assert_eq!(of_pods(&bench), ["29249 drop", "29250 reroute"]);
+    assert_warning(&bench, &pod("eip"), "traffic to the outside is dropped");
+
+    let pay = egress_ip(&mut bench, "pay", json!({}));
+    assert_eq!(of_pods(&bench), ["29158 drop", "29159 reroute"]);
+    assert_quiet(&mut bench);
+
+    delete(&mut bench, &pay);
+    annotate(&mut bench, &pod("eip"), json!({ "eip": null }));
+    assert_eq!(of_pods(&bench), ["29250 reroute"]);
+    assert_eq!(bench.rows("QoS").len(), 0);
+}
