@@ -29,6 +29,26 @@ pub fn entries(list: &str) -> impl Iterator<Item = &str> + Clone {
     list.split([',', '\n']).map(str::trim).filter(|entry| !entry.is_empty())
 }
 
+/// A boolean flag, as Go's `strconv.ParseBool` reads it.
+///
+/// # Errors
+/// For any other text.
+pub fn boolean(text: &str) -> Result<bool, String> {
+    match text {
+        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
+        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
+        _ => Err("expected true or false".to_owned()),
+    }
+}
+
+/// A boolean environment variable. An empty one counts as false.
+///
+/// # Errors
+/// As [`boolean`].
+pub fn switch(text: &str) -> Result<bool, String> {
+    if text.trim().is_empty() { Ok(false) } else { boolean(text.trim()) }
+}
+
 /// An address without the prefix length that denotes a single host.
 pub fn address(text: &str) -> &str {
     let text = text.trim();

@@ -33,7 +33,7 @@ impl Flags {
         config.provider_pools = self.values.enable_lb_svc;
         let pull_secrets = env(PULL_SECRETS).unwrap_or_default();
         config.pull_secrets = crds::spelling::entries(&pull_secrets).map(Into::into).collect();
-        config.flows = env(crds::flows::ENABLED).is_some_and(|value| value == "true");
+        config.flows = switch(crds::flows::ENABLED, &env)?;
         if let Some(text) = env(SAMPLE_PERCENT).filter(|text| !text.is_empty()) {
             config.sample_percent = match text.trim().trim_end_matches('%').parse() {
                 Ok(100) => None,
@@ -79,4 +79,11 @@ impl Flags {
         };
         Ok(config)
     }
+}
+
+/// Reads a boolean variable as the daemon does.
+pub(super) fn switch(name: &str, env: &impl Fn(&str) -> Option<String>) -> Result<bool, SettingError> {
+    let text = env(name).unwrap_or_default();
+    crds::spelling::switch(&text)
+        .map_err(|_| invalid(name, format!("`{text}` is not a boolean"), "give true or false"))
 }

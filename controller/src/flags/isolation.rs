@@ -20,6 +20,10 @@ impl Flags {
             let remedy = "remove the flag, and add the namespaces that need a Vpc to its spec.namespaces";
             return Err(invalid("--vpc-namespaces", "a Vpc's namespaces is always enforced", remedy));
         }
+        if !self.values.drop_invalid_packets {
+            let problem = "invalid packets are dropped wherever that is safe";
+            return Err(invalid("--drop-invalid-packets", problem, "remove the flag"));
+        }
         if !self.values.enable_port_security {
             let remedy =
                 "remove the flag, and annotate the pods that need other addresses with port_security=false";
@@ -50,6 +54,7 @@ mod tests {
         assert_eq!(parse("--control-plane-rate=0"), Ok(Isolation::default()));
         assert!(parse("--vpc-namespaces=Enforce").is_ok() && parse("--enable-port-security").is_ok());
         assert_eq!(parse("--enable-port-security=false").unwrap_err().name, "--enable-port-security");
+        assert!(parse("--drop-invalid-packets").is_ok() && parse("--drop-invalid-packets=false").is_err());
         assert_eq!(parse("--vpc-namespaces=Warn").unwrap_err().name, "--vpc-namespaces");
         assert_eq!(parse("--vpc-namespaces=off").unwrap_err().name, "--vpc-namespaces");
         assert_eq!(parse("--pod-conntrack-limit=9999999999").unwrap_err().name, "--pod-conntrack-limit");

@@ -114,6 +114,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_switch_is_read_as_the_daemon_reads_it() {
+        let flows = |value: &str| {
+            let env = |name: &str| (name == "WEIR_FLOWS").then(|| value.to_owned());
+            Flags::parse_from(["x"]).unwrap().options(env).ok().map(|options| options.core.flows)
+        };
+        assert_eq!(
+            ["1", "True", "0", "", "on"].map(flows),
+            [Some(true), Some(true), Some(false), Some(false), None]
+        );
+    }
+
+    #[test]
     fn a_flag_wins_over_its_variable() {
         let variables =
             [("WEIR_FLOWS", "true"), ("OVERLAY_MTU", "1400"), (WEBHOOK_PORT, "1"), ("POD_IP", "::1")];

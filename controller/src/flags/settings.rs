@@ -10,6 +10,7 @@ use std::time::Duration;
 use thiserror::Error;
 
 use super::addresses::{DualCidr, excludes, gateway};
+use super::config::switch;
 use super::table::Values;
 use super::{Flags, database};
 use crate::kube::leader_election::Timing;
@@ -80,12 +81,10 @@ impl Settings {
     pub fn new(flags: &Flags, env: impl Fn(&str) -> Option<String>) -> Result<Self, SettingError> {
         let flags = &flags.values;
         let env = |name: &str| env(name).map(|v| v.trim().to_owned()).filter(|v| !v.is_empty());
-        let truthy =
-            |name: &str| env(name).is_some_and(|v| matches!(v.as_str(), "true" | "1" | "True" | "TRUE"));
         let pod_name =
             env("POD_NAME").or_else(|| env("HOSTNAME")).unwrap_or_else(|| "kube-ovn-controller".to_owned());
         let namespace = env("POD_NAMESPACE").unwrap_or_else(|| "kube-system".to_owned());
-        let ssl = truthy("ENABLE_SSL");
+        let ssl = switch("ENABLE_SSL", &env)?;
         let nb_endpoints = database::nb_endpoints(&flags.ovn_nb_addr, &env, ssl)?;
         let sb_endpoints = database::sb_endpoints(&flags.ovn_sb_addr, &env, ssl)?;
         Ok(Self {
@@ -103,7 +102,7 @@ impl Settings {
             pod_uid: env("POD_UID"),
             lease: timing(flags)?,
             standby: flags.standby,
-            listen: listen(flags, &env, truthy("ENABLE_BIND_LOCAL_IP"))?,
+            listen: listen(flags, &env, switch("ENABLE_BIND_LOCAL_IP", &env)?)?,
             metrics: flags.enable_metrics,
             secure: tls_config(flags, &pod_name)?,
             diagnostics_socket: env("WEIR_DIAGNOSTICS_SOCKET")

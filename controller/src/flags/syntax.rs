@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+pub(crate) use crds::spelling::boolean as parse_bool;
+
 /// How a value is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Type {
@@ -71,15 +73,6 @@ impl<const UNIT_MS: u64> Syntax for DurationIn<UNIT_MS> {
 
     fn parse(text: &str) -> Result<Duration, String> {
         parse_duration(text, UNIT_MS)
-    }
-}
-
-/// Parses a boolean like Go's `strconv.ParseBool`.
-pub(crate) fn parse_bool(text: &str) -> Result<bool, String> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err("expected true or false".to_owned()),
     }
 }
 

@@ -110,7 +110,7 @@ fn unavailable(text: String) -> Response {
 
 /// Where to listen: everywhere, or on the pod's own addresses.
 pub fn addresses(flags: &Flags, port: u16) -> Vec<SocketAddr> {
-    let local = flags.env.enable_bind_local_ip.as_deref() == Some("true");
+    let local = flags.env.enable_bind_local_ip.as_deref().map(crds::spelling::switch) == Some(Ok(true));
     let own: Vec<IpAddr> = flags
         .env
         .pod_ips

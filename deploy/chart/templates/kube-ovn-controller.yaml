@@ -203,9 +203,6 @@ spec:
             - {{ print "--default-vlan-name=" (trim .Values.networking.underlay.vlanName) | quote }}
             - "--default-vlan-id={{ .Values.networking.underlay.vlanID }}"
             {{- end }}
-            {{- if .Values.agent.kubeProxyReplacement }}
-            - "--drop-invalid-packets=true"
-            {{- end }}
             {{- if not (include "weir.admissionPolicies" .) }}
             - "--admission-policies=false"
             {{- end }}

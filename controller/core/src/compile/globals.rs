@@ -13,7 +13,7 @@ pub(super) fn compile(view: &dyn View) -> Facts {
     let mut facts = Facts::default();
     let config = view.config();
     let ids = super::interconnection::compile(view, ("kube-ovn-version", &config.version), &mut facts);
-    options(config, drops_invalid(view)).column("external_ids", ids).add(&mut facts);
+    options(config, super::invalid_packets::are_dropped(view)).column("external_ids", ids).add(&mut facts);
     node_gate(view, &mut facts);
     super::meters::shared(view, &mut facts);
     super::nat::external_config::compile(view, &mut facts);
@@ -85,15 +85,6 @@ pub(crate) fn patched(config: &Config) -> [(&'static str, &str); 4] {
 pub fn unhonoured(config: &Config) -> Vec<&'static str> {
     let asked = patched(config).into_iter().zip(PATCHED);
     asked.filter(|((_, value), (_, usual))| value != usual).map(|((name, _), _)| name).collect()
-}
-
-/// An invalid packet keeps its backend's address, and the client's answer resets the connection. But the option
-/// is global, and in an underlay subnet valid packets can look invalid because replies take another path.
-fn drops_invalid(view: &dyn View) -> bool {
-    let is_underlay = |name: &std::sync::Arc<str>| {
-        view.subnet(name).is_some_and(|it| !it.never_accepted && !it.spec.vlan.is_empty())
-    };
-    view.config().drop_invalid && !view.stores().names(Kind::Subnet).any(is_underlay)
 }
 
 /// The options from the flags. An empty flag removes its option.
@@ -215,6 +206,21 @@ mod tests {
         bench.api.create(&ObjectRef::cluster(Kind::Subnet, "wan"), subnet).unwrap();
         bench.settle();
         assert_eq!(option(&bench, "use_ct_inv_match").as_deref(), Some("false"));
+    }
+
+    #[test]
+    fn invalid_packets_pass_while_a_router_pod_may_see_only_one_direction() {
+        let mut bench = started(Config { drop_invalid: true, ..config() }, &[]);
+        let vpc = ObjectRef::cluster(Kind::Vpc, "ovn-cluster");
+        let route = |hop| json!({ "cidr": "192.0.2.0/24", "nextHopIP": hop });
+        for (routes, dropped) in [
+            (json!([route("10.16.0.8"), route("10.16.0.9")]), "false"),
+            (json!([route("10.16.0.8")]), "true"),
+        ] {
+            bench.api.edit(&vpc, json!({ "spec": { "staticRoutes": routes } }));
+            bench.settle();
+            assert_eq!(option(&bench, "use_ct_inv_match").as_deref(), Some(dropped));
+        }
     }
 
     #[test]

@@ -69,6 +69,7 @@ mod generated;
 pub(crate) mod globals;
 mod host_firewall;
 mod interconnection;
+mod invalid_packets;
 mod ip;
 mod ippool;
 mod layer2;

@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
+use crds::spelling::switch;
 use ipnet::IpNet;
 
-use super::values::{go_bool, parse_addresses};
+use super::values::parse_addresses;
 use super::{Addresses, ProxyFlags};
 
 /// The daemon's further settings.
@@ -16,7 +17,7 @@ pub struct Options {
     #[command(flatten)]
     pub proxy: ProxyFlags,
     /// Collect flow records and serve them to the controller (Weir only).
-    #[arg(long, env = crds::flows::ENABLED, value_parser = parse_switch, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, env = crds::flows::ENABLED, value_parser = switch, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub enable_flow_records: bool,
     /// IPFIX collectors that get the flow samples too, separated by commas (Weir only).
     #[arg(long, env = "WEIR_FLOW_COLLECTORS", default_value = "", value_name = "IP:PORT")]
@@ -28,7 +29,7 @@ pub struct Options {
     #[arg(long, env = "WEIR_DOMAIN_MIN_TTL", value_parser = clap::value_parser!(u32).range(..=86_400), default_value = "0", value_name = "SECONDS")]
     pub domain_min_ttl: u32,
     /// Request this node's own certificate for the southbound database (Weir only).
-    #[arg(long, env = "OVN_NODE_CERTIFICATES", value_parser = parse_switch, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, env = "OVN_NODE_CERTIFICATES", value_parser = switch, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub node_certificates: bool,
     /// The namespaces whose pods may connect to OVN's databases, separated by commas (Weir only).
     #[arg(long, env = "WEIR_DATABASE_CLIENTS", default_value = "", value_name = "NAMESPACES")]
@@ -42,11 +43,6 @@ pub struct Options {
     /// Log format. Defaults to env WEIR_LOG_FORMAT, or text (Weir only).
     #[arg(long, value_parser = ["text", "json"])]
     pub log_format: Option<String>,
-}
-
-/// An empty variable counts as false.
-fn parse_switch(text: &str) -> Result<bool, String> {
-    if text.is_empty() { Ok(false) } else { go_bool(text) }
 }
 
 fn parse_cidrs(text: &str) -> Result<Arc<[IpNet]>, String> {

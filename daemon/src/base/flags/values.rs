@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use clap::ValueEnum;
+pub(super) use crds::spelling::boolean as go_bool;
 
 /// The tunnel encapsulation between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -26,15 +27,6 @@ impl NetworkType {
             Self::Stt => 72,
         };
         base + if encap_is_ipv6 { 20 } else { 0 }
-    }
-}
-
-/// Go's `strconv.ParseBool`.
-pub(super) fn go_bool(text: &str) -> Result<bool, String> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err(format!("{text:?} is not a boolean")),
     }
 }
 

@@ -3,6 +3,7 @@
 mod affinity;
 mod aliases;
 mod client_addresses;
+mod invalid_packets;
 mod masquerading;
 mod revoked_streams;
 mod stored_rules;

@@ -151,9 +151,10 @@ fn check_acl(acl: &crds::Acl) -> Result<Match, String> {
     // These actions commit the connection. OVS refuses a flow that commits an invalid one, and with it all
     // further flow updates on every node.
     if matches!(&*acl.action, "drop" | "reject") && matching.may_require_invalid() {
-        return Err("OVS cannot drop or reject on ct.inv or ct_state; use !ct.inv, or the controller's \
-                    --drop-invalid-packets"
-            .into());
+        return Err(
+            "OVS cannot drop or reject on ct.inv or ct_state; use !ct.inv. OVN drops invalid packets itself"
+                .into(),
+        );
     }
     Ok(matching)
 }

@@ -48,7 +48,7 @@ fn stop(bench: &mut Bench) {
 #[case(json!({ "cidrBlock": "192.0.2.0/24", "gateway": "" }), "of node n-1")]
 #[case(json!({ "gateway": "10.78.1.255" }), "broadcast")]
 #[case(json!({ "acls": [acl("ip4.src = 10.78.1.5")] }), "acls[0]")]
-#[case(json!({ "acls": [acl("ip4 && ct.inv")] }), "--drop-invalid-packets")]
+#[case(json!({ "acls": [acl("ip4 && ct.inv")] }), "use !ct.inv")]
 #[case(json!({ "enableDHCP": true, "dhcpV4Options": "lease_time=1h" }), "lease_time")]
 #[case(json!({ "allowSubnets": ["10.0.0.0"] }), "allowSubnets")]
 fn a_rejected_edit_has_no_effect(
