@@ -5,6 +5,7 @@
 
 pub(crate) mod conntrack;
 mod goal;
+pub(crate) mod meters;
 pub mod mirror;
 pub(crate) mod ofctl;
 pub mod openflow;

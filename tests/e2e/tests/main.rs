@@ -13,6 +13,7 @@ mod churn;
 mod combined;
 mod course;
 mod databases;
+mod defaults;
 mod diagnostics;
 mod domain_names;
 mod drops;

@@ -11,8 +11,10 @@ use std::time::Duration;
 use anyhow::Result;
 use tokio::time::{Instant, sleep_until};
 
+use super::rejections::Rejections;
 use crate::kube::Subscriptions;
 use crate::node::context::NodeContext;
+use crate::ovs::meters::Meters;
 use crate::ovs::ofctl::ofctl;
 
 const CHECK: Duration = Duration::from_secs(2);
@@ -21,7 +23,7 @@ const PATIENCE: u32 = 10;
 /// The upper half of the flows' cookies. OVN uses only the lower one, which here tells versions apart.
 const COOKIE: u64 = 0x7765_6972 << 32;
 /// Above those of ovn-controller and of `shared_meters`.
-const FIRST_METER: usize = 60_000;
+const FIRST_METER: u32 = 60_000;
 
 /// A group that recirculates the packet, and so ends the datapath's list of actions. ovs-vswitchd 3.5.0 loops forever
 /// if it must execute a list itself, as for an ARP reply, and that list has a clone after a meter.
@@ -32,7 +34,7 @@ const DROPPED: [u8; 6] = [130, 131, 132, 133, 134, 143];
 
 /// What one namespace may send on one node.
 struct Limit {
-    packets_per_second: u32,
+    packets_per_second: u64,
     matches: &'static [&'static str],
     /// OVN's flows begin with conntrack, which recirculates too.
     is_tracked: bool,
@@ -49,7 +51,7 @@ const LIMITS: [Limit; 3] = [
 ];
 
 /// The OpenFlow ports of each namespace.
-type Ports = BTreeMap<String, BTreeSet<i64>>;
+pub(super) type Ports = BTreeMap<String, BTreeSet<i64>>;
 
 pub(super) async fn keep(context: &NodeContext, folder: &Path) {
     let cluster = &context.cluster;
@@ -58,6 +60,7 @@ pub(super) async fn keep(context: &NodeContext, folder: &Path) {
     let mut database = context.ovs.subscribe();
 
     let mut written = Ports::new();
+    let mut rejections = Rejections::default();
     let mut failures = 0;
     // The first check removes what an earlier daemon has left.
     let mut due = Some(Instant::now());
@@ -67,13 +70,13 @@ pub(super) async fn keep(context: &NodeContext, folder: &Path) {
         let ports = ports(context);
 
         if is_known && (ports != written || due.is_some_and(|due| due <= Instant::now())) {
-            let outcome = write(folder, &ports).await;
+            let outcome = write(folder, &ports).await.and(rejections.check(folder, &ports).await);
             let matters = !ports.is_empty() || !written.is_empty() || failures > 0;
             failures = if outcome.is_err() && matters { failures + 1 } else { 0 };
             if let (Err(error), PATIENCE) = (outcome, failures) {
                 context.warn(
                     super::FAILED,
-                    format!("failed to limit the ARP, ND and DNS of routed tenants: {error:#}"),
+                    format!("failed to limit the ARP, ND, DNS and rejections of routed tenants: {error:#}"),
                 );
             }
 
@@ -108,10 +111,15 @@ fn ports(context: &NodeContext) -> Ports {
     ports
 }
 
-async fn write(folder: &Path, ports: &Ports) -> Result<()> {
+/// A hash of 32 bits.
+pub(super) fn checksum(value: &impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
-    ports.hash(&mut hasher);
-    let cookie = format!("cookie={:#x}", COOKIE | hasher.finish() >> 32);
+    value.hash(&mut hasher);
+    hasher.finish() >> 32
+}
+
+async fn write(folder: &Path, ports: &Ports) -> Result<()> {
+    let cookie = format!("cookie={:#x}", COOKIE | checksum(ports));
     let flows = flows(ports);
 
     let dump =
@@ -123,14 +131,9 @@ async fn write(folder: &Path, ports: &Ports) -> Result<()> {
     }
 
     // A meter's number decides its rate, so one that is no longer used can stay for the next tenant.
-    let meters = ofctl(folder, "dump-meters", "meter=all", None).await?;
+    let meters = Meters::read(folder).await?;
     for (meter, limit) in (FIRST_METER..).zip(LIMITS.iter().cycle()).take(ports.len() * LIMITS.len()) {
-        if !meters.contains(&format!("meter={meter} ")) {
-            let rate = limit.packets_per_second;
-            let settings =
-                format!("meter={meter},pktps,burst,stats,bands=type=drop,rate={rate},burst_size={rate}");
-            ofctl(folder, "add-meter", &settings, None).await?;
-        }
+        meters.set(folder, meter, limit.packets_per_second).await?;
     }
 
     if !flows.is_empty()

@@ -4,8 +4,9 @@ use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use e2e::cluster::Cluster;
+use e2e::flood::Sender;
 use e2e::load_balancer::expect_warning;
 use e2e::network::Made;
 use e2e::routed::{create, edit, pod_spec, service_spec, start, with_class};
@@ -166,6 +167,34 @@ fn a_flood_of_connections_leaves_room_for_other_tenants(cluster: &Cluster) -> Re
             Ok(())
         })?;
         Host::pod(cluster, &client)?.ask((server.addresses[0], PORT)).map(drop)
+    })
+}
+
+#[apply(cluster_test)]
+fn a_flood_to_a_closed_service_leaves_other_tenants_their_rejections(cluster: &Cluster) -> Result<()> {
+    with_class(cluster, || {
+        start(cluster, [["team-a", "a", "n1"], ["team-b", "a", "n1"]])?;
+        let sender = |namespace| {
+            create(cluster, "Service", namespace, "closed", service_spec("none", PORT))?;
+            let closed = at_port(&probe::cluster_ips(&cluster.lab, namespace, "closed")?)[0];
+            let sender = Sender::new(&host(cluster, namespace, "a")?, closed)?;
+            eventually("a rejection", || sender.is_rejected().then_some(()).context("none came"))?;
+            anyhow::Ok(sender)
+        };
+        let (noisy, quiet) = (sender("team-a")?, sender("team-b")?);
+
+        eventually("five seconds of flood without a lost rejection", || {
+            let lost = noisy.flood(&quiet, Duration::from_secs(5));
+            ensure!(lost.is_empty(), "the neighbor lost rejections after {lost:.1?}");
+            Ok(())
+        })?;
+        let meters = ["ovs-ofctl", "-OOpenFlow15", "meter-stats", "br-int", "meter=70000"];
+        let stats = cluster.in_switch(&cluster.lab.node("n1")?, &meters)?;
+        ensure!(
+            stats.contains("0: packet_count:") && !stats.contains("0: packet_count:0 "),
+            "the flood is not limited: {stats}"
+        );
+        Ok(())
     })
 }
 

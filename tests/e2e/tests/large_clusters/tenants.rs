@@ -1,7 +1,6 @@
 //! Enough tenants to share meters, and to crowd one external network. `WEIR_ROUTERS` sets their number.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
@@ -9,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use crds::keys::{EXTERNAL_GW_LABEL, LOGICAL_SWITCH};
 use crds::scale::SUBNETS_WITH_SHARED_METERS;
 use e2e::cluster::{Cluster, PATIENCE};
+use e2e::flood::Sender;
 use e2e::network::{Made, wait_reaches};
 use e2e::servers::{eventually, start};
 use e2e::sockets::Host;
@@ -136,30 +136,8 @@ fn sharing_subnets(cluster: &Cluster, routers: usize) -> Result<[usize; 2]> {
 }
 
 fn flood(cluster: &Cluster, quiet: &PodView, noisy: &PodView) -> Result<()> {
-    let connect = |pod| {
-        let socket = Host::pod(cluster, pod)?.run(|| Ok(UdpSocket::bind("0.0.0.0:0")?))?;
-        socket.connect("10.77.0.1:9")?;
-        socket.set_read_timeout(Some(Duration::from_millis(500)))?;
-        anyhow::Ok(socket)
-    };
-    let quiet = connect(quiet)?;
-    let noisy = connect(noisy)?;
-    let is_rejected = || {
-        quiet
-            .send(b"?")
-            .and_then(|_| quiet.recv(&mut [0]))
-            .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
-    };
-    let began = Instant::now();
-    let mut lost = Vec::new();
-    // Each of the quiet pod's packets follows a burst, and so would find a shared meter empty.
-    while began.elapsed() < Duration::from_secs(8) {
-        for _ in 0..40 {
-            let _ = noisy.take_error().and(noisy.send(b"x"));
-        }
-        lost.extend((!is_rejected()).then(|| began.elapsed()));
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    let sender = |pod| Sender::new(&Host::pod(cluster, pod)?, "10.77.0.1:9".parse()?);
+    let lost = sender(noisy)?.flood(&sender(quiet)?, Duration::from_secs(8));
     say(format!("the neighbor of a flood lost rejections after {lost:.1?}"));
     let meters = cluster
         .in_switch(&cluster.lab.node("n2")?, &["ovs-ofctl", "-OOpenFlow15", "meter-stats", "br-int"])?;
