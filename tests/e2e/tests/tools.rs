@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, SYSTEM};
 use e2e::loss::while_cut;
 use e2e::network::{Made, outside_address, shell_pod, two_pods, views};
@@ -114,6 +114,31 @@ fn reload_replaces_every_pod(cluster: &Cluster) -> Result<()> {
         }
     }
     succeeds(cluster, "diagnose node n1").map(drop)
+}
+
+/// Whether `value` has the keys of a dotted `path`. A list has them if one of its items does.
+fn has_keys(value: &Value, path: &str) -> bool {
+    if let Value::Array(items) = value {
+        return items.iter().any(|item| has_keys(item, path));
+    }
+    match path.split_once('.') {
+        Some((key, rest)) => has_keys(&value[key], rest),
+        None => value.get(path).is_some(),
+    }
+}
+
+#[apply(cluster_test)]
+fn json_output_keeps_its_released_keys(cluster: &Cluster) -> Result<()> {
+    succeeds(cluster, "status --wait --timeout 120")?;
+
+    let released = include_str!("../../interfaces/snapshots/json.txt");
+    for block in released.split("\n\n") {
+        let (command, paths) = block.split_once('\n').context("a command without keys")?;
+        let output: Value = serde_json::from_str(&succeeds(cluster, &format!("{command} -o json"))?)?;
+        let gone: Vec<_> = paths.split_whitespace().filter(|path| !has_keys(&output, path)).collect();
+        ensure!(gone.is_empty(), "`{command}` no longer prints {gone:?}");
+    }
+    Ok(())
 }
 
 #[apply(cluster_test)]
