@@ -19,7 +19,6 @@ pub(crate) mod ipsec;
 pub(crate) mod ipv6_eips;
 pub(crate) mod layer2;
 pub(crate) mod load_balancers;
-pub(crate) mod marked_routes;
 pub mod mtu;
 mod other_plugin;
 mod pause;

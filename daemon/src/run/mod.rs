@@ -303,7 +303,6 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
         crate::node::routed::run(parts.clone(), segments, kube.clone(), ovs_sockets.clone()),
     );
     tasks.keep("tunnel port loop", crate::node::flow_tunnels::run(parts.clone()));
-    tasks.keep("marked route loop", crate::node::marked_routes::run(parts.ovs.clone(), ovs_sockets.clone()));
     tasks.keep("WireGuard loop", crate::node::wireguard::run(parts.clone()));
     let underlay_lb = UnderlayLb::new(parts.clone(), ovs_sockets.clone());
     tasks.keep("underlay Service flow loop", underlay_lb.run(changes.subscribe(), cancel.clone()));

@@ -212,7 +212,8 @@ mod tests {
     fn invalid_packets_pass_while_a_router_pod_may_see_only_one_direction() {
         let mut bench = started(Config { drop_invalid: true, ..config() }, &[]);
         let vpc = ObjectRef::cluster(Kind::Vpc, "ovn-cluster");
-        let route = |hop| json!({ "cidr": "192.0.2.0/24", "nextHopIP": hop });
+        let route =
+            |hop| json!({ "cidr": "192.0.2.0/24", "nextHopIP": hop, "ecmpMode": "ecmp_symmetric_reply" });
         for (routes, dropped) in [
             (json!([route("10.16.0.8"), route("10.16.0.9")]), "false"),
             (json!([route("10.16.0.8")]), "true"),

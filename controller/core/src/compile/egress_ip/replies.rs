@@ -9,11 +9,12 @@ use std::sync::Arc;
 use crds::egress::REPLY_MARK;
 
 use crate::compile::acl::{self, Addresses, FAMILIES, Rule};
+use crate::compile::lookup::routers;
 use crate::compile::rows::{self, RULE_OWNER};
 use crate::compile::subnet::replies::{can_mark, mark};
 use crate::compile::view::View;
-use crate::compile::{balancer, bandwidth};
-use crate::model::compiled::{Facts, NODE_SET, REPLY_SET, RowKey, Table};
+use crate::compile::{balancer, bandwidth, steering};
+use crate::model::compiled::{Facts, REPLY_SET, RowKey, Table};
 use crate::model::projected::SharedUnit;
 use crate::model::strings::digest;
 
@@ -30,14 +31,26 @@ pub(super) fn unmarked() -> String {
     format!("pkt.mark[{}] == 0", REPLY_MARK.trailing_zeros())
 }
 
-/// Has the replies of these addresses marked. Returns false if this OVN cannot do that.
+/// Has the replies of these addresses marked. Returns false if this cluster cannot do that.
 pub(super) fn join(view: &dyn View, subnet: &str, addresses: &[IpAddr], facts: &mut Facts) -> bool {
-    let is_possible = can_mark(view);
+    let is_possible = can_mark(view) && !(may_be_userspace(view) && has_external_network(view));
     if is_possible {
         rows::need(facts, SharedUnit::EgressReplies(subnet.into()));
         facts.entries.extend(addresses.iter().map(|ip| rows::address(&sets(subnet), *ip)));
     }
     is_possible
+}
+
+/// The userspace datapath drops a marked packet instead of tunnelling it.
+fn may_be_userspace(view: &dyn View) -> bool {
+    view.config().userspace != Some(false)
+}
+
+/// The router itself tunnels to the gateway of an external network, so nothing could clear the mark before.
+fn has_external_network(view: &dyn View) -> bool {
+    let config = view.config();
+    routers::has_port(view, &config.cluster_router, &config.external_gateway_switch)
+        || view.vpc(&config.cluster_router).is_some_and(|vpc| !vpc.spec.extra_external_subnets.is_empty())
 }
 
 /// The unit of [`SharedUnit::EgressReplies`].
@@ -49,7 +62,7 @@ pub(in crate::compile) fn compile(view: &dyn View, name: &Arc<str>, facts: &mut 
 
     let Some(subnet) = view.subnet(name).filter(|it| it.supported && it.is_ovn()) else { return };
     for (ip, set) in &sets {
-        mark(name, MARKED, &format!("ct.rpl && {ip}.src == ${set}"), facts);
+        mark(name, MARKED, &format!("ct.rpl && {ip}.src == ${set}"), REPLY_MARK, facts);
     }
 
     // A switch tracks connections only if it has a load balancer or a stateful ACL. This one matches nothing.
@@ -58,13 +71,21 @@ pub(in crate::compile) fn compile(view: &dyn View, name: &Arc<str>, facts: &mut 
         acl::row(&switch, "to-lport", (0, 1), "0", "allow-related").add(facts);
     }
 
-    // The userspace datapath tunnels a marked packet only with the daemon's help. Rows without an effect keep the
-    // traffic within the cluster independent of that.
-    if view.config().userspace != Some(false) {
-        let cidrs = view.overlays().iter().flat_map(|overlay| overlay.nets.iter()).collect();
-        let cluster = Addresses { sets: [NODE_SET.to_owned()].into(), cidrs };
-        for (_, matching) in (Rule { destinations: vec![cluster], ..Rule::default() }).matches() {
-            bandwidth::row(name, ("from-lport", UNMARKED), &format!("ct.rpl && {matching}")).add(facts);
-        }
+    if !may_be_userspace(view) {
+        return;
+    }
+
+    // Rows without an effect leave the replies to other pods unmarked.
+    let router = &view.config().cluster_router;
+    let mut cidrs = steering::peered(view, router);
+    cidrs.extend(view.vpc_subnets(router).iter().flat_map(|name| steering::cidrs(view, name)));
+    let pods = Addresses { cidrs: cidrs.into_iter().collect(), ..Addresses::default() };
+    for (_, matching) in (Rule { destinations: vec![pods], ..Rule::default() }).matches() {
+        bandwidth::row(name, ("from-lport", UNMARKED), &format!("ct.rpl && {matching}")).add(facts);
+    }
+
+    // Those for a node lose their mark once the router has chosen that node.
+    for (ip, set) in &sets {
+        mark(&view.config().node_switch, MARKED, &format!("{ip}.src == ${set}"), 0, facts);
     }
 }

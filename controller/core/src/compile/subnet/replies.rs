@@ -3,7 +3,7 @@
 //! A routed client's request may enter through one node, and the reply leave through another. That node would take the
 //! reply for a new flow. Only the pod's switch has seen both, so it marks the reply.
 //!
-//! The mark does not survive a tunnel, and the userspace datapath does not hand it to the node.
+//! The mark does not survive a tunnel, and the userspace datapath drops a marked packet instead of tunnelling it.
 //! A DSCP is no substitute: ovn-controller ignores a match on `ip.dscp`, so the pod's own value would be overwritten.
 
 use crds::egress::REPLY_MARK;
@@ -22,7 +22,7 @@ pub(super) fn rows(view: &dyn View, name: &str, subnet: &SubnetView, facts: &mut
     let is_translated = subnet.spec.nat_outgoing && *subnet.spec.vpc == *config.cluster_router;
 
     if is_translated && config.userspace == Some(false) && can_mark(view) {
-        mark(name, PRIORITY, "udp && ct.rpl", facts);
+        mark(name, PRIORITY, "udp && ct.rpl", REPLY_MARK, facts);
     }
 }
 
@@ -31,8 +31,8 @@ pub(in crate::compile) fn can_mark(view: &dyn View) -> bool {
     view.has_column("Logical_Router_Policy", "bfd_sessions")
 }
 
-/// Marks the matching packets of a switch's ports as replies.
-pub(in crate::compile) fn mark(switch: &str, priority: i64, matching: &str, facts: &mut Facts) {
-    let action = Value::Map([(Atom::from("mark"), Atom::from(i64::from(REPLY_MARK)))].into_iter().collect());
+/// Sets the mark of the matching packets that enter a switch.
+pub(in crate::compile) fn mark(switch: &str, priority: i64, matching: &str, mark: u32, facts: &mut Facts) {
+    let action = Value::Map([(Atom::from("mark"), Atom::from(i64::from(mark)))].into_iter().collect());
     bandwidth::row(switch, ("from-lport", priority), matching).whole("action", action).add(facts);
 }

@@ -155,7 +155,7 @@ fn without(row: &Row, gone: &BTreeSet<ovsdb::Uuid>) -> Vec<(String, Column)> {
 }
 
 /// The rows that Weir adds for a private subnet, distributed subnets and a node, as table and name or match.
-const BESIDE: [(&str, &str); 12] = [
+const BESIDE: [(&str, &str); 15] = [
     ("ACL", "ct.est && ct_mark.blocked == 1"),
     ("ACL", "ct.est && ct_mark.blocked == 1"),
     ("ACL", "ip"),
@@ -171,6 +171,10 @@ const BESIDE: [(&str, &str); 12] = [
          || (udp.src == 0/0x8000 && udp.dst == 0xf000/0xf000) || (sctp.src == 0/0x8000 && sctp.dst == 0xf000/0xf000))",
     ),
     ("Logical_Router_Policy", "ip4.src == $weir_distributed.n.1_ip4"),
+    // The drops for pods whose `eip` or `snat` Weir does not serve. Kube-OVN's own policies outrank them.
+    ("Logical_Router_Policy", "ip4.src == 10.16.0.5"),
+    ("Logical_Router_Policy", "ip4.src == 10.16.0.7"),
+    ("Logical_Router_Policy", "ip4.src == 10.17.0.8"),
     ("Port_Group", "weir_distributed.n.1"),
 ];
 
@@ -385,11 +389,13 @@ fn kube_ovn_state_is_adopted_unchanged() {
     let new: BTreeSet<_> = new
         .into_iter()
         .filter(|row| !per_node(row) && !row.str("name").is_some_and(|name| name.starts_with(VIP_SET)))
+        .filter(|row| !row.str("name").is_some_and(|name| super::private_subnets::NODE_SETS.contains(&name)))
         .map(|row| row.str("match").and_then(|text| text.split(" && ").next()))
         .collect();
     assert_eq!(
         new,
         [
+            "ip4.dst == $weir_node_addresses.ip4",
             "ip4.dst == 169.254.0.0/30",
             "ip4.dst == 172.30.0.0/16",
             "ip4.src == {10.16.0.10/32}",

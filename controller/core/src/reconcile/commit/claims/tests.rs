@@ -113,8 +113,6 @@ fn desired_rows_match_kube_ovn() {
             "Logical_Router_Policy ovn-cluster|30001|ip4.dst == $weir_node_addresses.ip4 && is_chassis_resident(\"node-n-1\") && ((tcp.src == 0/0x8000 && tcp.dst == 0xf000/0xf000) \
              || (udp.src == 0/0x8000 && udp.dst == 0xf000/0xf000) || (sctp.src == 0/0x8000 && sctp.dst == 0xf000/0xf000))",
             "Port_Group weir_distributed.n.1",
-            "Address_Set weir_node_addresses.ip4",
-            "Address_Set weir_node_addresses.ip6",
             "Address_Set weir_nodes_v4",
             "ACL Logical_Switch:sub1|to-lport|2|1001|ip4.src == $weir_nodes_v4",
             "ACL Logical_Switch:sub1|to-lport|2|1001|ip4.src == 100.64.0.0/16",
@@ -150,7 +148,8 @@ fn rows_missing_an_external_id_are_not_claimed() {
             // Node port groups, policies and ACLs had no vendor id in older versions. Private subnet ACLs
             // have no subnet id, and the rows of Weir's gateways no address family.
             let node = changed.str("name").is_some_and(|name| name.starts_with("node."));
-            let optional = (mark == "vendor" && (node || table == Table::Acl || marks == ["np", "vendor"]))
+            let of_policy = ["np", "anp", "cnp"].iter().any(|kind| marks == [*kind, "vendor"]);
+            let optional = (mark == "vendor" && (node || table == Table::Acl || of_policy))
                 || (mark == "subnet" && table == Table::Acl)
                 || mark == "af";
             let rest: Vec<String> = marks.iter().filter(|other| **other != mark).cloned().collect();
