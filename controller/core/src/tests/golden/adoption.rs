@@ -246,7 +246,10 @@ fn foreign_and_matching_rows_are_untouched() {
             .collect::<Vec<_>>()
     };
     assert_eq!(about(&[" Pod ", " Node ", " Namespace ", "create "]), Vec::<String>::new());
-    let ips = about(&[" IP "]);
+    // The pods whose `eip` is not served only get the label that says so.
+    let label = r#" false {"metadata":{"labels":{"ovn.kubernetes.io/rerouted":"gateway"}}}"#;
+    let (labelled, ips): (Vec<_>, Vec<_>) = about(&[" IP "]).into_iter().partition(|it| it.ends_with(label));
+    assert_eq!(labelled.len(), 3);
     assert!(ips.iter().all(|write| write.contains("gone.web")), "{ips:#?}");
     assert!(bench.api.get(&cluster(Kind::Ip, "gone.web")).is_none());
     assert_eq!(bench.api.names(Kind::Ip).len(), 5);
