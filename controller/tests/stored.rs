@@ -224,9 +224,22 @@ async fn assert_maintained(rig: &Rig, controller: Controller) {
 #[tokio::test(flavor = "multi_thread")]
 async fn kube_ovn_is_taken_over_and_maintained() {
     let (rig, controller, deleted) = open("kube-ovn-1.16.2", &[]).await;
+    let replica = northbound(&rig);
     for row in deleted {
         let id = |key| row.map_get("external_ids", key);
         let rewritten = match &**row.table() {
+            // A policy's drop for egress moves below the pass to a baseline policy.
+            "ACL" if row.str("action") == Some("drop") && row.i64("priority") == Some(2000) => rows(&replica)
+                .any(|new| {
+                    ["action", "direction", "match"].iter().all(|column| new.str(column) == row.str(column))
+                        && new.i64("priority") == Some(1999)
+                }),
+            // So the exemption for a pod's own node becomes that pass.
+            "ACL" if row.str("direction") == Some("from-lport") && row.i64("priority") == Some(3000) => {
+                rows(&replica).any(|new| {
+                    new.map_get("external_ids", "parent") == id("parent") && new.str("action") == Some("pass")
+                })
+            }
             "ACL" => {
                 id("parent").is_some_and(|group| group.ends_with(".bench"))
                     && row.str("action") != Some("drop")
