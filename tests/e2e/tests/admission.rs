@@ -54,7 +54,10 @@ fn a_restricted_namespace_cannot_redirect_traffic(cluster: &Cluster) -> Result<(
     let (bgp, mirror) = (crds::keys::BGP, "net.admission.ovn.kubernetes.io/mirror");
     run("create rolebinding tenant --clusterrole=cluster-admin --user=tenant", "")?;
     eventually("an unlabelled namespace to admit anything", || create("--as=tenant", &pod("old", bgp)))?;
-    run("label namespace admission pod-security.kubernetes.io/enforce=baseline", "")?;
+    // From 1.34 on, Pod Security would refuse a probe's host before the policy does.
+    for setting in ["enforce=baseline", "enforce-version=v1.29"] {
+        run(&format!("label namespace admission pod-security.kubernetes.io/{setting}"), "")?;
+    }
     label("restricted")?;
     eventually("the policy to apply", || refused(create(TENANT, &pod("new", bgp)), bgp))?;
 
