@@ -18,7 +18,7 @@ use lab::vlan::Vlan;
 use lab::{capture, demo};
 use serde_json::json;
 
-const VALUES: [&str; 6] = [
+const VALUES: [&str; 5] = [
     "networking.mode=underlay",
     "networking.underlay.interface=eth2",
     "networking.underlay.vlanID=100",

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use self::noisy::Noisy;
 use self::quiet::{CHANGES, Quiet};
 
-const VALUES: [&str; 4] = [
+const VALUES: [&str; 2] = [
     "flows.enabled=true",
     "controller.resources.limits.memory=256Mi",
     // As `weir install` sets it.
