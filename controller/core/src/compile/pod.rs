@@ -6,6 +6,7 @@
 //! and `routed` when it has a node.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::{keys, names};
@@ -44,8 +45,8 @@ struct Nic<'a> {
     provider: &'a str,
     /// A port of OVN.
     ovn: bool,
-    /// The number of the pod's ports of OVN.
-    ports: usize,
+    /// The names of all the pod's ports of OVN.
+    ports: &'a [&'a str],
 }
 
 /// A VM, whose ports are shared by several pods during a migration. Each pod produces the same rows, so no
@@ -97,7 +98,7 @@ fn options(view: &dyn View, nic: &Nic<'_>) -> Column {
         None if activated && !pod.node.is_empty() => moving(&pod.node, &pod.node),
         Some(Placement::Free) | None => Vec::new(),
     };
-    let limit = conntrack::of_port(view, nic.namespace, pod, nic.ports);
+    let limit = conntrack::of_port(view, nic.namespace, pod, nic.ports.len());
     options.extend(limit.map(|limit| (conntrack::LIMIT, limit.to_string())));
     Column::map_without(options, if nic.machine.is_some() { &OF_VM } else { &[conntrack::LIMIT] })
 }
@@ -113,9 +114,6 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
 
     let pod = previous_plugin::without_allocated(view, namespace, name, pod);
     let interfaces = if pod.networks { view.interfaces(namespace, name) } else { None };
-    let ports = interfaces.as_ref().map_or(1, |interfaces| {
-        usize::from(interfaces.default) + interfaces.list.iter().filter(|interface| interface.ovn).count()
-    });
     previous_plugin::join(view, &pod, &mut facts);
     let mut published = Vec::new();
     // It has one interface less.
@@ -123,12 +121,19 @@ pub(super) fn compile(view: &dyn View, namespace: &Arc<str>, name: &Arc<str>) ->
     let machine = SharedVm::of(view, namespace, name, &pod);
     let machine = machine.as_ref();
     let name = machine.map_or(name, |machine| &machine.name);
-    if interfaces.as_ref().is_none_or(|interfaces| interfaces.default) {
-        let port = names::pod_port(name, namespace, keys::DEFAULT_PROVIDER);
+
+    let has_default = interfaces.as_ref().is_none_or(|interfaces| interfaces.default);
+    let default_port = has_default.then(|| names::pod_port(name, namespace, keys::DEFAULT_PROVIDER));
+    let attached =
+        interfaces.iter().flat_map(|interfaces| &interfaces.list).filter(|interface| interface.ovn);
+    let ports: Vec<&str> = default_port.as_deref().into_iter().chain(attached.map(|it| &*it.port)).collect();
+    let ports = &ports[..];
+
+    if let Some(port) = &default_port {
         let serving = machine.map_or(&*pod, |machine| &*machine.pod);
         let provider = keys::DEFAULT_PROVIDER;
         let nic = Nic { namespace, name, pod: &pod, serving, machine, provider, ovn: true, ports };
-        published.extend(interface(view, &object, &nic, &port, &mut facts));
+        published.extend(interface(view, &object, &nic, port, &mut facts));
     }
     if let Some(interfaces) = &interfaces {
         if let Some(problem) = &interfaces.problem {
@@ -297,6 +302,20 @@ fn interface(
     placed.then(|| details(nic.provider, &allocation))
 }
 
+/// The addresses of the pod's other ports in the same VPC. Linux chooses a reply's interface by its routes, whatever its
+/// source is. An address in another VPC may be somebody else's in this one.
+fn other_addresses(view: &dyn View, nic: &Nic<'_>, subnet: &SubnetView, own: &Allocation) -> Vec<IpAddr> {
+    let mut addresses = Vec::new();
+    for port in nic.ports.iter().filter(|port| ***port != *own.port) {
+        if let AllocationStatus::Held(other) = view.lease(port)
+            && view.subnet(&other.subnet).is_some_and(|it| it.spec.vpc == subnet.spec.vpc)
+        {
+            addresses.extend(other.ips());
+        }
+    }
+    addresses
+}
+
 fn logical_port(
     view: &dyn View,
     object: &ObjectRef,
@@ -309,8 +328,10 @@ fn logical_port(
     let address = rows::port_address(allocation);
     let vips: Vec<String> = port_options::vips(&pod.requests).flatten().map(|vip| vip.to_string()).collect();
     let security = restricted::has_port_security(pod).then(|| {
-        let granted = vip::granted(view, object, allocation).into_iter().map(|ip| ip.to_string());
-        let unlisted: Vec<_> = granted.filter(|ip| !vips.contains(ip)).collect();
+        let further = vip::granted(view, object, allocation)
+            .into_iter()
+            .chain(other_addresses(view, nic, subnet, allocation));
+        let unlisted: Vec<_> = further.map(|ip| ip.to_string()).filter(|ip| !vips.contains(ip)).collect();
         [std::slice::from_ref(&address), &vips, &unlisted].concat().join(" ")
     });
     // OVN resolves an address that no port lists by ARP, so another replica can answer for it.

@@ -99,6 +99,36 @@ fn several_interfaces_of_both_kinds() {
     assert!(bench.core().quiet(), "{}", bench.core().status());
 }
 
+#[test]
+fn port_security_passes_the_pods_other_addresses_in_the_same_vpc() {
+    let mut bench = ready();
+    bench.api.create(&cluster(Kind::Vpc, "other"), json!({ "spec": {} })).unwrap();
+    let spec = json!({ "vpc": "other", "cidrBlock": "172.21.0.0/24" });
+    bench.api.create(&cluster(Kind::Subnet, "apart"), json!({ "spec": spec })).unwrap();
+    bench.settle();
+
+    for (name, subnet, first, second, expected) in [
+        ("a-0", "ovn-default", "10.16.5.4", "10.16.5.5", "10.16.5.4 10.16.5.5"),
+        ("b-0", "apart", "10.16.5.6", "172.21.0.5", "10.16.5.6"),
+    ] {
+        let annotations = json!({
+            NETWORKS: "ovs",
+            "ovn.kubernetes.io/ip_address": first,
+            "ovs.web.ovn.kubernetes.io/logical_switch": subnet,
+            "ovs.web.ovn.kubernetes.io/ip_address": second,
+        });
+        bench.add_pod_with(name, "n-1", annotations);
+        bench.settle();
+        assert!(has_port(&bench, &format!("{name}.web.ovs.web.ovn")));
+
+        let replica = bench.db.replica();
+        let port = ovsdb::Value::string(format!("{name}.web"));
+        let port = replica.table("Logical_Switch_Port").unwrap().find_one("name", &port).unwrap();
+        let mac = annotation(&bench, name, "ovn.kubernetes.io/mac_address").unwrap();
+        assert_eq!(port.get("port_security"), Some(&ovsdb::Value::strings([format!("{mac} {expected}")])));
+    }
+}
+
 /// A Vip's parent is the pod's port in the Vip's subnet, whichever interface that is.
 #[test]
 fn a_vip_names_the_ports_in_its_own_subnet() {
