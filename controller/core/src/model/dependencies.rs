@@ -49,6 +49,7 @@ pub(crate) enum StoreKey {
     /// The isolation settings of a namespace.
     Profile(Arc<str>),
     AnyRestricted,
+    AnyDomain,
     VpcNamespaces(Arc<str>),
     /// The pods of a namespace on a node, rounded up.
     PodsOnNode(Arc<str>, Arc<str>),

@@ -1,6 +1,7 @@
 //! What objects refer to. The stores index objects by their links, so that a unit finds the users of an
 //! object, or its rivals, without reading a whole kind.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::num::NonZeroU16;
 use std::sync::Arc;
@@ -56,6 +57,8 @@ pub(crate) enum Link {
     ExternalAddresses,
     /// A Subnet that has a Vlan.
     WithVlan,
+    /// A Vpc or egress gateway that may lead the two directions of a connection through different pods.
+    OneWayRoutes,
     /// A Subnet of a routed class.
     Segment,
     /// The segment of an IPPool that is a block.
@@ -171,6 +174,13 @@ pub(crate) fn is_announced(meta: &Meta) -> bool {
     ["true", "cluster"].iter().any(|word| word.eq_ignore_ascii_case(value))
 }
 
+/// Whether a Vpc's own routes may lead only one direction of a connection through a router pod.
+fn may_route_one_way(spec: &crds::VpcSpec) -> bool {
+    let prefixes: BTreeSet<_> =
+        spec.static_routes.iter().map(|it| (&it.route_table, &it.policy, &it.cidr)).collect();
+    prefixes.len() < spec.static_routes.len() || spec.policy_routes.iter().any(|it| it.action == "reroute")
+}
+
 pub(crate) fn of(object: &Object) -> Vec<Link> {
     let meta = object.meta();
     let eip = |name: &str| Link::Eip(name.into());
@@ -262,6 +272,7 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
         Object::Vpc(vpc) => {
             let dns = vpc.spec.added.service_link.as_ref().and_then(|link| link.dns.as_ref());
             links.extend(dns.filter(|dns| !dns.addresses.is_empty()).map(|_| Link::OwnNameservers));
+            links.extend(may_route_one_way(&vpc.spec).then_some(Link::OneWayRoutes));
         }
         Object::VpcDns(dns) => links.push(Link::Vpc(dns.spec.vpc.as_str().into())),
         Object::OvnFip(rule) => links.push(eip(&rule.spec.ovn_eip)),
@@ -289,6 +300,8 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
         Object::VpcEgressGateway(gateway) => {
             links.push(Link::Vpc(gateway.spec.vpc.as_str().into()));
             links.extend((!gateway.spec.bgp_conf.is_empty()).then(|| routing_domain(&gateway.spec)));
+            // The outside's router and OVN each choose a replica.
+            links.extend((gateway.spec.replicas > Some(1)).then_some(Link::OneWayRoutes));
         }
         Object::OvnEip(_) => links.extend(is_announced(meta).then(announced_eips)),
         Object::Vip(vip) if meta.labels.contains_key(keys::LOAD_BALANCER_LABEL) => {

@@ -42,6 +42,7 @@ pub(crate) struct Tenancy {
     subnet_domains: Store<Arc<str>, (), Domain>,
     /// The domains whose Vpcs or Subnets list a namespace, and all of them under the empty name.
     namespace_domains: Store<Arc<str>, Arc<str>, Arc<str>>,
+    any_domain: Store<(), (), ()>,
 }
 
 impl Tenancy {
@@ -53,6 +54,7 @@ impl Tenancy {
             vpc_namespaces: Store::new(StoreKey::VpcNamespaces),
             subnet_domains: Store::new(StoreKey::SubnetDomain),
             namespace_domains: Store::new(StoreKey::NamespaceDomains),
+            any_domain: Store::new(|()| StoreKey::AnyDomain),
         }
     }
 
@@ -82,15 +84,17 @@ impl Tenancy {
     /// Records whether a domain lists a namespace.
     pub(crate) fn set_listed(&mut self, namespace: Arc<str>, domain: &Arc<str>, listed: bool) {
         self.namespace_domains.set(namespace, domain.clone(), listed.then(|| domain.clone()));
+        self.any_domain.set((), (), self.namespace_domains.group(Arc::default()).next().map(drop));
     }
 
-    pub(super) fn changed(&mut self) -> [&mut Vec<StoreKey>; 5] {
+    pub(super) fn changed(&mut self) -> [&mut Vec<StoreKey>; 6] {
         [
             &mut self.profiles.changed,
             &mut self.any_restricted.changed,
             &mut self.vpc_namespaces.changed,
             &mut self.subnet_domains.changed,
             &mut self.namespace_domains.changed,
+            &mut self.any_domain.changed,
         ]
     }
 
@@ -134,6 +138,11 @@ impl<'a> StoreReader<'a> {
     /// The domains that list a namespace, or all.
     pub(crate) fn domains(self, namespace: Option<&Arc<str>>) -> impl Iterator<Item = &'a Arc<str>> {
         self.read(&self.stores.tenancy.namespace_domains, namespace.cloned().unwrap_or_default())
+    }
+
+    /// Whether there is any domain. Its readers are not compiled again for each further one.
+    pub(crate) fn any_domain(self) -> bool {
+        self.read(&self.stores.tenancy.any_domain, ()).next().is_some()
     }
 
     /// Why a Vpc does not admit a namespace. Whoever can create pods in Weir's own controls the network anyway.

@@ -20,7 +20,7 @@ const ALL_TENANTS: &str = "all tenants";
 /// The domains whose sets a namespace's policies use.
 pub(in crate::compile) fn seen_from_namespace(view: &dyn View, namespace: &Arc<str>) -> Vec<Arc<str>> {
     let stores = view.stores();
-    if stores.domains(None).next().is_none() {
+    if !stores.any_domain() {
         return vec![COMMON.into()];
     }
     let mut domains: BTreeSet<Arc<str>> = stores.domains(Some(namespace)).cloned().collect();
