@@ -1,6 +1,7 @@
 //! Takeover of a Kube-OVN cluster, with a real northbound database, ovn-northd, and two nodes running
 //! ovn-controller and ovs-vswitchd. Every node's flows must stay identical, except for the policies added for
-//! the default VPC's peering, source route and Vips, and the meters on packets to ovn-controller.
+//! the default VPC's peering, source route, Vips and replies to nodes, port security, and the meters on packets to
+//! ovn-controller.
 
 #[path = "../core/src/tests/golden/kube_ovn.rs"]
 mod kube_ovn;
@@ -15,6 +16,9 @@ use crate::rig;
 use crate::rig::Rig;
 use crate::rig::chassis::Chassis;
 use crate::rig::ovn::Ovn;
+
+/// Those for incoming packets, neighbor discovery and outgoing packets.
+const PORT_SECURITY_TABLES: [&str; 3] = ["table=73,", "table=74,", "table=75,"];
 
 /// The collection path of a kind.
 fn collection(kind: &str, namespace: &str) -> String {
@@ -86,8 +90,14 @@ async fn real_takeover_leaves_the_flows_of_every_node_unchanged() {
     rig::eventually("the meters apply", async || settled().iter().all(metered)).await;
     let after = settled();
     for ((before, after), (node, _)) in before.iter().zip(&after).zip(kube_ovn::ON_NODE) {
+        let secures = |flow: &&String| {
+            PORT_SECURITY_TABLES.iter().any(|table| flow.starts_with(table)) && !before.contains(flow)
+        };
+        assert!(after.iter().any(|flow| secures(&flow)), "{node} has no port security");
         let added = |flow: &&String| {
-            flow.contains("priority=29001,")
+            secures(flow)
+                || (flow.contains("priority=30001,") && flow.contains(",tp_dst=0xf000/0xf000 "))
+                || flow.contains("priority=29001,")
                 || (flow.contains("priority=1,") && flow.contains("nw_src=10.16.0.10,"))
         };
         // An ECMP gateway's flow, its group and the flows of two members become one flow for each class of sources.

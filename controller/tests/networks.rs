@@ -27,13 +27,25 @@ pub(crate) async fn cluster(vpcs: &[(&str, Value)], subnets: &[(&str, Value)]) -
 
 /// A pod on a subnet, once it is routed.
 pub(crate) async fn pod(rig: &Rig, name: &str, node: &str, subnet: &str, address: &str) -> End {
+    pod_with(rig, name, node, subnet, address, json!([])).await
+}
+
+/// A pod with `NET_ADMIN`, which may forward others' packets.
+pub(crate) async fn router_pod(rig: &Rig, name: &str, node: &str, subnet: &str, address: &str) -> End {
+    let container =
+        json!({ "name": "router", "securityContext": { "capabilities": { "add": ["NET_ADMIN"] } } });
+    pod_with(rig, name, node, subnet, address, json!([container])).await
+}
+
+async fn pod_with(rig: &Rig, name: &str, node: &str, subnet: &str, address: &str, containers: Value) -> End {
     rig.api.create(
         PODS,
         json!({
             "metadata": { "name": name, "annotations": {
                 "ovn.kubernetes.io/logical_switch": subnet, "ovn.kubernetes.io/ip_address": address,
             } },
-            "spec": { "nodeName": node, "restartPolicy": "Always" }, "status": { "phase": "Pending" },
+            "spec": { "nodeName": node, "restartPolicy": "Always", "containers": containers },
+            "status": { "phase": "Pending" },
         }),
     );
     end(&format!("{name}.shop"), &rig.routed(name).await)
@@ -150,7 +162,7 @@ async fn real_overlapping_and_peered_vpcs() {
     ];
     let (rig, controller) = cluster(&vpcs, &subnets).await;
     let red = pod(&rig, "red", "n-1", "red-1", "10.80.0.5").await;
-    let exit = pod(&rig, "exit", "n-1", "red-1", "10.80.0.254").await;
+    let exit = router_pod(&rig, "exit", "n-1", "red-1", "10.80.0.254").await;
     let blue = pod(&rig, "blue", "n-2", "blue-1", "10.81.0.5").await;
     let green = pod(&rig, "green", "n-1", "green-1", "10.80.0.5").await;
     let other = pod(&rig, "other", "n-1", "green-2", "10.82.0.5").await;
@@ -178,7 +190,7 @@ async fn real_next_hop_of_a_pod_and_multicast_querier() {
     const NORTH: &str = "ovn.kubernetes.io/north_gateway";
     let spec = json!({ "cidrBlock": "10.60.0.0/16,fd00:60::/64", "enableMulticastSnoop": true });
     let (rig, controller) = cluster(&[], &[("s", spec)]).await;
-    let exit = pod(&rig, "exit", "n-2", "s", "10.60.0.254").await;
+    let exit = router_pod(&rig, "exit", "n-2", "s", "10.60.0.254").await;
     let inside = pod(&rig, "inside", "n-1", "s", "10.60.0.5").await;
     let annotate = |value: Value| {
         rig.api.patch(&format!("{PODS}/inside"), json!({ "metadata": { "annotations": { NORTH: value } } }));
@@ -271,8 +283,13 @@ async fn real_dhcp_and_router_advertisements() {
         trace.contains("put_dhcp_opts") && trace.contains("10.60.0.5") && trace.contains("10.96.0.10"),
         "{trace}"
     );
+
+    // Port security admits only the link-local address that belongs to the MAC.
+    let bytes: Vec<u8> = mac.split(':').map(|byte| u8::from_str_radix(byte, 16).unwrap()).collect();
+    let [a, b, c, d, e, f] = bytes.try_into().unwrap();
+    let source = std::net::Ipv6Addr::from([0xfe, 0x80, 0, 0, 0, 0, 0, 0, a ^ 2, b, c, 0xff, 0xfe, d, e, f]);
     let solicit = format!(
-        "inport == \"{port}\" && eth.src == {mac} && eth.dst == 33:33:00:00:00:02 && ip6.src == fe80::1 && ip6.dst == \
+        "inport == \"{port}\" && eth.src == {mac} && eth.dst == 33:33:00:00:00:02 && ip6.src == {source} && ip6.dst == \
          ff02::2 && ip.ttl == 255 && icmp6.type == 133 && icmp6.code == 0"
     );
     let trace = ovn.trace("auto", &solicit);

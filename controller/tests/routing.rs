@@ -3,7 +3,7 @@
 use rstest::rstest;
 use serde_json::json;
 
-use crate::networks::{cluster, goes, node, pod, stop};
+use crate::networks::{cluster, goes, node, pod, router_pod, stop};
 use crate::rig::ovn::{Ovn, packet};
 
 const OUTSIDE: &str = "198.51.100.7";
@@ -32,7 +32,7 @@ async fn real_source_routes_hide_no_subnet_or_route(
     let large = pod(&rig, "large", "n-1", "large", "10.81.0.5").await;
     let mut hops = Vec::new();
     for last in 251..=253 {
-        hops.push(pod(&rig, &format!("hop-{last}"), "n-2", "large", &format!("10.81.0.{last}")).await);
+        hops.push(router_pod(&rig, &format!("hop-{last}"), "n-2", "large", &format!("10.81.0.{last}")).await);
     }
     controller.quiet().await;
     let ovn = Ovn::start(&rig.database);
@@ -71,7 +71,7 @@ async fn real_reroute_needs_no_static_route_and_the_default_vpc_peers() {
     let (rig, controller) = cluster(&vpcs, &subnets).await;
     let near = pod(&rig, "near", "n-1", "near", "10.60.0.5").await;
     let far = pod(&rig, "far", "n-2", "far-1", "10.81.0.5").await;
-    let hop = pod(&rig, "hop", "n-2", "far-1", "10.81.0.254").await;
+    let hop = router_pod(&rig, "hop", "n-2", "far-1", "10.81.0.254").await;
     controller.quiet().await;
     let ovn = Ovn::start(&rig.database);
     ovn.sync();

@@ -278,7 +278,17 @@ fn isolation_flags_are_passed_only_if_set() {
 
 #[test]
 fn the_admission_policy_comes_last_and_can_be_left_out() {
-    let (all, without) = (documents(&[]), documents(&["--no-admission-policy"]));
+    let all = documents(&[]);
+
+    // The controller is told, since it must then keep the pods of restricted namespaces waiting.
+    let mut without = documents(&["--no-admission-policy"]);
+    let controller = without
+        .iter_mut()
+        .find(|d| d["kind"] == "Deployment" && d["metadata"]["name"] == "kube-ovn-controller");
+    let arguments =
+        controller.unwrap()["spec"]["template"]["spec"]["containers"][0]["args"].as_array_mut().unwrap();
+    arguments.remove(arguments.iter().position(|argument| argument == "--admission-policies=false").unwrap());
+
     let kinds: Vec<_> = all.strip_prefix(&without[..]).unwrap().iter().map(|d| &d["kind"]).collect();
     assert_eq!(kinds, ["ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"].repeat(3));
 }

@@ -166,7 +166,7 @@ fn a_host_address_is_added_to_the_others() {
 fn an_entry_of_release_0_4_is_read_and_written_unchanged() {
     let load = serde_json::json!({
         "addresses": [{ "is": "192.0.2.10/24", "raw": "021800000000000008000100c000020a08000200c000020a" }],
-        "routes": [{ "is": "default via 192.0.2.1", "raw": "02000000fe0300010000000008000500c0000201" }],
+        "routes": [{ "is": "0.0.0.0/0 via 192.0.2.1 table 254 proto 3", "raw": "02000000fe0300010000000008000500c0000201" }],
     });
     let stored = serde_json::json!({
         "nic": "eth2", "exchange": true, "moved": true, "load": load, "stale": load, "filling": true,

@@ -40,10 +40,10 @@ fn each_object_costs_a_fixed_number_of_writes_and_flows() {
             sample.api_writes.remove(write);
         }
         let writes = writes.iter().map(|write| (write.to_string(), objects)).collect();
-        // The first policy also adds two ACLs for each of the 50 nodes. They make four flows per node that has
-        // pods, which is one node per app, and four for the switch. The switch gets two ACLs for blocked connections,
+        // The first policy also adds three ACLs for each of the 50 nodes. They make five flows per node that has
+        // pods, which is one node per app, and five for the switch. The switch gets two ACLs for blocked connections,
         // of one flow each.
-        let once = if sample.step == Step::Policies { (4 * APPS as i64 + 6, 102) } else { (0, 0) };
+        let once = if sample.step == Step::Policies { (5 * APPS as i64 + 7, 152) } else { (0, 0) };
         let per_object = (writes, flows * objects as i64 + once.0, acls * objects + once.1);
         assert_eq!(
             (sample.api_writes.clone(), sample.logical_flows, sample.acl_changes),

@@ -159,6 +159,7 @@ fn two_tenants_reach_the_api_and_are_reached_from_the_default_network(cluster: &
         ensure!(outcomes.iter().all(|outcome| outcome.good), "{}", lab::checks::table(&outcomes));
         let node = cluster.master()?;
         let mut forbidden = exported_at(cluster, "globex")?;
+        edit_link(cluster, json!({ "privateCIDRs": lab::outside::addresses(lab) }))?;
         for ip in probe::cluster_ips(lab, "acme", "web")? {
             let page = probe::fetch(lab, &probe::Source::Node(node.name.clone()), &probe::url(ip, 80, "/"))?;
             ensure!(page.trim() == "acme", "the node gets {page:?}");

@@ -316,5 +316,8 @@ fn namespaces_with_several_subnets() {
     cluster.bindings.insert("web".into(), Arc::new(vec!["ovn-default".into(), "sub1".into()]));
     insta::assert_snapshot!(render(&compile(&cluster, &UnitKey::Namespace("web".into()))));
     cluster.bindings.insert("web".into(), Arc::new(vec!["ovn-default".into(), "coming".into()]));
-    assert_eq!(compile(&cluster, &UnitKey::Namespace("web".into())), Facts::default());
+    assert_eq!(
+        render(&compile(&cluster, &UnitKey::Namespace("web".into()))).trim_end(),
+        "Namespace web (ns-uid) Now: annotations\n    ovn.kubernetes.io/external_names=None"
+    );
 }
