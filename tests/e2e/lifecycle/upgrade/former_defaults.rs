@@ -1,8 +1,9 @@
 //! A cluster of the last release that relies on its defaults. The upgrade stops until each change is accepted.
 
+use e2e::network::seen_as;
 use e2e::servers::{blocked, reachable};
 use lab::checks::probe::PodView;
-use lab::{outside, policy_crds};
+use lab::policy_crds;
 
 use super::*;
 
@@ -91,7 +92,9 @@ impl Pods {
     fn check_lasting_traffic(&self, cluster: &Cluster) -> Result<()> {
         reachable(cluster, &self.guests[0].source(), &self.guests[1].addresses, PORT)?;
         reachable(cluster, &self.forgotten.source(), &self.client.addresses, PORT)?;
-        reachable(cluster, &self.tenant.source(), &outside::addresses(&cluster.lab), outside::PORT)?;
+        for is_ipv4 in [true, false] {
+            eventually("the tenant's way out", || seen_as(cluster, &self.tenant.source(), is_ipv4))?;
+        }
         blocked(cluster, &self.tenant.source(), &self.client.addresses, PORT)
     }
 }
@@ -165,7 +168,9 @@ fn the_upgrade_stops_names_the_objects_and_loses_only_what_was_accepted() -> Res
         ensure!(changes_to_accept(cluster)?.is_empty(), "a cluster without objects must pass");
         create_objects(cluster)?;
         let pods = Pods::start(cluster)?;
-        let before = snapshot::workloads(cluster)?;
+        // The tenants' DNS servers run Weir's image, and so are replaced.
+        let mut before = snapshot::workloads(cluster)?;
+        before.retain(|line| !line.contains("weir-routed-dns-"));
 
         every_way_stops_and_changes_nothing(cluster)?;
         pods.check_lasting_traffic(cluster)?;
