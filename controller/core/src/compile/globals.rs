@@ -209,6 +209,20 @@ mod tests {
     }
 
     #[test]
+    fn invalid_packets_pass_while_a_pod_may_have_several_interfaces() {
+        let mut bench = started(Config { drop_invalid: true, ..config() }, &[]);
+        let attachment = ObjectRef::namespaced(Kind::Nad, "web", "second");
+        let spec = json!({ "spec": { "config": r#"{"type": "macvlan"}"# } });
+        bench.api.create(&attachment, spec).unwrap();
+        bench.settle();
+        assert_eq!(option(&bench, "use_ct_inv_match").as_deref(), Some("false"));
+
+        bench.api.remove(&attachment);
+        bench.settle();
+        assert_eq!(option(&bench, "use_ct_inv_match").as_deref(), Some("true"));
+    }
+
+    #[test]
     fn invalid_packets_pass_while_a_router_pod_may_see_only_one_direction() {
         let mut bench = started(Config { drop_invalid: true, ..config() }, &[]);
         let vpc = ObjectRef::cluster(Kind::Vpc, "ovn-cluster");

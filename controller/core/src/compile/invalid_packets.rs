@@ -1,8 +1,8 @@
 //! Whether OVN drops the packets that conntrack finds invalid.
 //!
 //! An invalid packet keeps its backend's address, and the client's answer resets the connection. But OVN's option is
-//! global, and valid packets look invalid at a port that sees only one direction of their connection. A pod's own
-//! connections always pass its port both ways, so that concerns only the ports that carry others' traffic.
+//! global, and valid packets look invalid at a port that sees only one direction of their connection. That concerns the
+//! ports that carry others' traffic, and pods with several interfaces, which may answer on another one.
 
 use crate::compile::view::View;
 use crate::model::compiled::Kind;
@@ -15,8 +15,11 @@ pub(super) fn are_dropped(view: &dyn View) -> bool {
         .any(|subnet| view.subnet(&subnet.meta().name).is_some_and(|it| !it.never_accepted));
     let routes_one_way = |kind| stores.linked_objects(kind, Link::OneWayRoutes).next().is_some();
 
+    let has_attachments = stores.names(Kind::Nad).next().is_some();
+
     view.config().drop_invalid
         && !has_underlay
+        && !has_attachments
         && !routes_one_way(Kind::Vpc)
         && !routes_one_way(Kind::VpcEgressGateway)
 }
