@@ -13,8 +13,9 @@ use crate::compile::lookup::routers;
 use crate::compile::rows::{self, RULE_OWNER};
 use crate::compile::subnet::replies::{can_mark, mark};
 use crate::compile::view::View;
-use crate::compile::{balancer, bandwidth, steering};
-use crate::model::compiled::{Facts, REPLY_SET, RowKey, Table};
+use crate::compile::{balancer, bandwidth, interconnection, steering};
+use crate::model::compiled::{Facts, Kind, REPLY_SET, RowKey, Table};
+use crate::model::links::Link;
 use crate::model::projected::SharedUnit;
 use crate::model::strings::digest;
 
@@ -33,7 +34,7 @@ pub(super) fn unmarked() -> String {
 
 /// Has the replies of these addresses marked. Returns false if this cluster cannot do that.
 pub(super) fn join(view: &dyn View, subnet: &str, addresses: &[IpAddr], facts: &mut Facts) -> bool {
-    let is_possible = can_mark(view) && !(may_be_userspace(view) && has_external_network(view));
+    let is_possible = can_mark(view) && !(may_be_userspace(view) && may_tunnel_to_a_gateway(view));
     if is_possible {
         rows::need(facts, SharedUnit::EgressReplies(subnet.into()));
         facts.entries.extend(addresses.iter().map(|ip| rows::address(&sets(subnet), *ip)));
@@ -46,11 +47,24 @@ fn may_be_userspace(view: &dyn View) -> bool {
     view.config().userspace != Some(false)
 }
 
-/// The router itself tunnels to the gateway of an external network, so nothing could clear the mark before.
-fn has_external_network(view: &dyn View) -> bool {
+/// Whether the router itself may tunnel a reply: to the gateway of an external network or of other clusters, or to a
+/// gateway pod. Nothing could clear the mark before.
+fn may_tunnel_to_a_gateway(view: &dyn View) -> bool {
     let config = view.config();
-    routers::has_port(view, &config.cluster_router, &config.external_gateway_switch)
-        || view.vpc(&config.cluster_router).is_some_and(|vpc| !vpc.spec.extra_external_subnets.is_empty())
+    let has_own_routes = view.vpc(&config.cluster_router).is_some_and(|vpc| {
+        let spec = &vpc.spec;
+        !spec.extra_external_subnets.is_empty()
+            || !spec.static_routes.is_empty()
+            || spec.policy_routes.iter().any(|policy| policy.action == "reroute")
+    });
+    let has_egress_gateway = [Arc::default(), config.cluster_router.clone()]
+        .into_iter()
+        .any(|vpc| view.stores().linked_objects(Kind::VpcEgressGateway, Link::Vpc(vpc)).next().is_some());
+
+    has_own_routes
+        || has_egress_gateway
+        || routers::has_port(view, &config.cluster_router, &config.external_gateway_switch)
+        || !interconnection::transit_networks(view).is_empty()
 }
 
 /// The unit of [`SharedUnit::EgressReplies`].

@@ -138,3 +138,18 @@ fn it_outranks_a_pods_annotations_and_a_failed_eip_drops() {
     assert_eq!(of_pods(&bench), ["29250 reroute"]);
     assert_eq!(bench.rows("QoS").len(), 0);
 }
+
+#[test]
+fn replies_stay_unmarked_where_the_userspace_datapath_may_tunnel_them_to_a_gateway() {
+    let mut bench = with_pool();
+    bench.add_pod_with("a", "n-1", json!({}));
+    egress_ip(&mut bench, "pay", json!({}));
+    assert_ne!(bench.rows("QoS").len(), 0);
+
+    let route = json!({ "cidr": "203.0.113.0/24", "nextHopIP": "10.16.0.200" });
+    let vpc = ObjectRef::cluster(Kind::Vpc, "ovn-cluster");
+    bench.api.edit(&vpc, json!({ "spec": { "staticRoutes": [route] } }));
+    bench.settle();
+    assert_eq!(bench.rows("QoS").len(), 0);
+    assert_quiet(&mut bench);
+}
