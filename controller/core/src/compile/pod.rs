@@ -306,6 +306,11 @@ fn interface(
 /// source is. An address in another VPC may be somebody else's in this one.
 fn other_addresses(view: &dyn View, nic: &Nic<'_>, subnet: &SubnetView, own: &Allocation) -> Vec<IpAddr> {
     let mut addresses = Vec::new();
+    // A port that gets its address from an outside DHCP server lists only its MAC, which passes any address.
+    if own.ips().next().is_none() {
+        return addresses;
+    }
+
     for port in nic.ports.iter().filter(|port| ***port != *own.port) {
         if let AllocationStatus::Held(other) = view.lease(port)
             && view.subnet(&other.subnet).is_some_and(|it| it.spec.vpc == subnet.spec.vpc)
