@@ -280,7 +280,7 @@ fn isolation_flags_are_passed_only_if_set() {
 fn the_admission_policy_comes_last_and_can_be_left_out() {
     let all = documents(&[]);
 
-    // The controller is told, since it must then keep the pods of restricted namespaces waiting.
+    // Without the policies, the controller gets a flag that keeps new pods of restricted namespaces pending.
     let mut without = documents(&["--no-admission-policy"]);
     let controller = without
         .iter_mut()

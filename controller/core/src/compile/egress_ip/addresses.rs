@@ -225,7 +225,7 @@ fn request_former<'a>(
         return request(egress, pool, family, None);
     };
 
-    // The Vip of a deleted namesake may still hold it.
+    // The Vip of a deleted EgressIP with the same name may still hold the former address.
     let holder = egress.view.holder(&pool.subnet_name, former);
     let is_held = |name: &String| {
         egress.view.vip(name).is_some_and(|vip| vip.deleting && holder.as_ref() == Some(&vip.port))
