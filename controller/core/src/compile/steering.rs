@@ -10,7 +10,7 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use ovsdb::Value;
 
 use super::report::{self, Outcome, invalid};
-use super::{acl, rows};
+use super::{acl, egress_ip, rows};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef, RowKey, Table};
 use crate::model::strings::digest;
@@ -103,6 +103,10 @@ pub(super) fn pod(
         );
         return;
     }
+    if let Some(hop) = hop {
+        egress_ip::replies::unmark_toward(view, source, hop, facts);
+    }
+
     // The next hop of one annotation outranks the failure of another.
     let highest = if has_egress_ip { EGRESS_IP - 1 } else { rows::NORTH_GATEWAY };
     reroute_or_drop(router, highest - i64::from(hop.is_none()), &matching, hop, facts);

@@ -9,7 +9,7 @@ use e2e::egress::{self, PAYMENTS, expect_seen, move_to};
 use e2e::load_balancer::expect_warning;
 use e2e::network::{Made, host_cidr, node_addresses, view, views};
 use e2e::routed::Routes;
-use e2e::servers::{PORT, blocked, policy, reachable, server, service, start};
+use e2e::servers::{PORT, blocked, policy, reachable, server, service, shell, start};
 use e2e::sockets::Host;
 use e2e::workload::Namespace;
 use e2e::{apply, cluster_test};
@@ -129,4 +129,28 @@ fn no_annotation_gives_a_pod_its_nodes_address(cluster: &Cluster) -> Result<()> 
     expect_warning(cluster, &other.name, "eip", "is dropped")?;
     blocked(cluster, &eip.source(), &outside::addresses(&cluster.lab), 80)?;
     reachable(cluster, &eip.source(), &gateway.addresses, PORT)
+}
+
+#[apply(cluster_test)]
+fn replies_reach_a_north_gateway_on_another_node(cluster: &Cluster) -> Result<()> {
+    let _example = egress::example(cluster)?;
+    let addresses = move_to(cluster, "n1")?;
+    let routers = Namespace::create(cluster, "routers")?;
+    let [gateway] =
+        start(&routers, [("gateway", "n2", json!({ "ovn.kubernetes.io/port_security": "false" }))])?;
+
+    let hops: Vec<_> = gateway.addresses.iter().map(IpAddr::to_string).collect();
+    let namespace = Namespace::create(cluster, PAYMENTS)?;
+    let web = start_web(cluster, &namespace, &json!({ keys::NORTH_GATEWAY: hops.join(",") }))?;
+    expect_seen(cluster, std::slice::from_ref(&web), &addresses)?;
+
+    // The gateway stands in for a client behind it.
+    let clients = outside::addresses(&cluster.lab);
+    for (client, server) in clients.iter().zip(&web.addresses) {
+        let (client_cidr, server_cidr) = (host_cidr(client), host_cidr(server));
+        let script =
+            format!("ip address add {client_cidr} dev lo; ip route add {server_cidr} dev eth0 src {client}");
+        shell(cluster, &gateway, &script)?;
+    }
+    expect_client(&Host::pod(cluster, &gateway)?, &clients, &web.addresses, ECHO)
 }

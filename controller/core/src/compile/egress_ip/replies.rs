@@ -7,6 +7,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::egress::REPLY_MARK;
+use crds::names;
+use crds::net::Family;
 
 use crate::compile::acl::{self, Addresses, FAMILIES, Rule};
 use crate::compile::lookup::routers;
@@ -40,6 +42,21 @@ pub(super) fn join(view: &dyn View, subnet: &str, addresses: &[IpAddr], facts: &
         facts.entries.extend(addresses.iter().map(|ip| rows::address(&sets(subnet), *ip)));
     }
     is_possible
+}
+
+/// Clears the mark of a pod's replies once the router has sent them on to its own next hop, which may be on another node.
+pub(in crate::compile) fn unmark_toward(view: &dyn View, source: IpAddr, hop: IpAddr, facts: &mut Facts) {
+    if !can_mark(view) || !may_be_userspace(view) {
+        return;
+    }
+
+    let router = &view.config().cluster_router;
+    let subnets = view.vpc_subnets(router);
+    let has_hop = |name: &&Arc<str>| steering::cidrs(view, name).iter().any(|cidr| cidr.contains(&hop));
+    let Some(switch) = subnets.iter().find(has_hop) else { return };
+
+    let (port, ip) = (names::switch_port(switch, router), acl::ip(Family::of(&source)));
+    mark(switch, UNMARKED, &format!("inport == \"{port}\" && {ip}.src == {source}"), 0, facts);
 }
 
 /// The userspace datapath drops a marked packet instead of tunnelling it.
