@@ -256,7 +256,6 @@ fn core_config(flags: &Values, namespace: &str) -> Result<Config, SettingError> 
         ]
         .map(|names| names.map(|name| name.as_str().into())),
         lb_prefer_local: flags.enable_ovn_lb_prefer_local,
-        drop_invalid: flags.drop_invalid_packets,
         enable_np: flags.enable_np,
         np_lax: enforcement == "lax",
         underlay: default_underlay(flags)?,

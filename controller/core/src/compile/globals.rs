@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn invalid_packets_are_dropped_until_there_is_an_underlay_subnet() {
-        let mut bench = started(Config { drop_invalid: true, ..config() }, &[]);
+        let mut bench = started(config(), &[]);
         assert_eq!(option(&bench, "use_ct_inv_match").as_deref(), Some("true"));
         let rejected = json!({ "spec": { "cidrBlock": "none", "vlan": "v" } });
         bench.api.create(&ObjectRef::cluster(Kind::Subnet, "rejected"), rejected).unwrap();
@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn invalid_packets_pass_while_a_pod_may_have_several_interfaces() {
-        let mut bench = started(Config { drop_invalid: true, ..config() }, &[]);
+        let mut bench = started(config(), &[]);
         let attachment = ObjectRef::namespaced(Kind::Nad, "web", "second");
         let spec = json!({ "spec": { "config": r#"{"type": "macvlan"}"# } });
         bench.api.create(&attachment, spec).unwrap();
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn invalid_packets_pass_while_a_router_pod_may_see_only_one_direction() {
-        let mut bench = started(Config { drop_invalid: true, ..config() }, &[]);
+        let mut bench = started(config(), &[]);
         let vpc = ObjectRef::cluster(Kind::Vpc, "ovn-cluster");
         let route =
             |hop| json!({ "cidr": "192.0.2.0/24", "nextHopIP": hop, "ecmpMode": "ecmp_symmetric_reply" });
@@ -244,7 +244,7 @@ mod tests {
         let bench = started(config(), &before);
         assert_eq!(option(&bench, "node_local_dns_ip"), None);
         assert_eq!(option(&bench, "mac_prefix").as_deref(), Some("0a:00:00"));
-        assert_eq!(option(&bench, "use_ct_inv_match").as_deref(), Some("false"));
+        assert_eq!(option(&bench, "use_ct_inv_match").as_deref(), Some("true"));
         assert!(unhonoured(&config()).is_empty());
         let asking = Config { node_local_dns_ip: "169.254.20.10,fd00::a".into(), ..config() };
         assert_eq!(unhonoured(&asking), ["node_local_dns_ip"]);

@@ -14,12 +14,7 @@ pub(super) fn are_dropped(view: &dyn View) -> bool {
         .linked_objects(Kind::Subnet, Link::WithVlan)
         .any(|subnet| view.subnet(&subnet.meta().name).is_some_and(|it| !it.never_accepted));
     let routes_one_way = |kind| stores.linked_objects(kind, Link::OneWayRoutes).next().is_some();
-
     let has_attachments = stores.names(Kind::Nad).next().is_some();
 
-    view.config().drop_invalid
-        && !has_underlay
-        && !has_attachments
-        && !routes_one_way(Kind::Vpc)
-        && !routes_one_way(Kind::VpcEgressGateway)
+    !has_underlay && !has_attachments && !routes_one_way(Kind::Vpc) && !routes_one_way(Kind::VpcEgressGateway)
 }

@@ -56,8 +56,6 @@ pub struct Config {
     pub cluster_load_balancers: [[Arc<str>; 3]; 2],
     /// `--enable-ovn-lb-prefer-local`.
     pub lb_prefer_local: bool,
-    /// `--drop-invalid-packets`.
-    pub drop_invalid: bool,
     /// `--enable-np`.
     pub enable_np: bool,
     /// `--np-enforcement=lax`.

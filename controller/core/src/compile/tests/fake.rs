@@ -68,7 +68,6 @@ pub(crate) fn config(families: Families) -> Config {
             ["tcp", "udp", "sctp"].map(|protocol| format!("cluster-{protocol}{session}-loadbalancer").into())
         }),
         lb_prefer_local: false,
-        drop_invalid: false,
         enable_np: true,
         np_lax: false,
         underlay: crate::model::io::DefaultUnderlay { provider: "provider".into(), ..Default::default() },

@@ -167,6 +167,7 @@ fn a_vip_names_the_ports_in_its_own_subnet() {
     assert_eq!(parents(&bench, "other"), "");
     // The definition comes after the pod.
     bench.api.remove(&ObjectRef::namespaced(Kind::Nad, "web", "ovs"));
+    bench.settle();
     bench.add_pod_with("a-3", "n-1", on("ovs"));
     bench.settle();
     assert_eq!(parents(&bench, "other"), "");
@@ -206,6 +207,7 @@ fn a_subnet_virtual_ip_names_the_ports_that_list_it() {
     bench.settle();
     assert_eq!(parents(&bench), "");
     bench.api.remove(&ObjectRef::namespaced(Kind::Nad, "web", "ovs"));
+    bench.settle();
     bench.add_pod_with("a-3", "n-1", on("ovs", other));
     bench.settle();
     assert_eq!(parents(&bench), "");

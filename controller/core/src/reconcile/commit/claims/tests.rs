@@ -97,7 +97,11 @@ fn desired_rows_match_kube_ovn() {
                 Column::Keys(wanted) => wanted.iter().all(|(k, v)| value.map_get(k) == Some(&**v)),
                 Column::Initial(_) => true,
                 Column::Refs(rows) => value.as_set().is_some_and(|set| set.len() == rows.len()),
-                Column::Map(map) => map.keys.iter().all(|(k, v)| value.map_get(k) == Some(&**v)),
+                Column::Map(map) => map.keys.iter().all(|(k, v)| match &**k {
+                    // Kube-OVN lets invalid packets pass.
+                    "use_ct_inv_match" => (value.map_get(k), &**v) == (Some("false"), "true"),
+                    _ => value.map_get(k) == Some(&**v),
+                }),
             };
             assert!(holds, "{row:?} column {name}: {value:?}, stated {column:?}");
         }
