@@ -3,13 +3,14 @@
 //! The API server enforces disruption budgets. Besides, each workload loses one ready pod at a time, so one without a
 //! budget stays available too. The node stays schedulable, since a replacement may fit nowhere else.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
 
 use super::helpers;
+use super::owners::Owner;
 use super::record::{Record, Side};
 use super::workloads::{self, LOSSES, owner};
 use crate::cluster::wait::Progress;
@@ -33,32 +34,50 @@ fn replicas<'a>(pods: &'a [Pod], uid: &'a str) -> impl Iterator<Item = &'a Pod> 
     pods.iter().filter(move |pod| owner(pod).is_some_and(|owner| owner.uid == uid))
 }
 
-/// Chooses among the `leaving` pods, and adds their workloads to `expected`, which is [`Record::replicas`].
+/// Chooses among the `leaving` pods, and adds their workloads to the record.
+///
+/// `desired` is asked for the count of a workload that has lost a pod and has no replacement.
 pub(super) fn round<'a>(
     pods: &[Pod],
     leaving: &[&'a Pod],
-    allowed: &BTreeSet<String>,
-    expected: &mut BTreeMap<String, usize>,
-) -> Round<'a> {
+    destination: Side,
+    record: &mut Record,
+    desired: impl Fn(&Owner) -> Result<Option<usize>>,
+) -> Result<Round<'a>> {
     let serving = |uid: &str| replicas(pods, uid).filter(|pod| is_serving(pod)).count();
-    for owner in leaving.iter().filter_map(|pod| owner(pod)) {
-        expected.entry(owner.uid.clone()).or_insert_with(|| serving(&owner.uid));
+    for pod in leaving {
+        if let Some((reference, workload)) = owner(pod).zip(Owner::of(pod)) {
+            record.replicas.entry(reference.uid.clone()).or_insert_with(|| serving(&reference.uid));
+            record.owners.insert(reference.uid.clone(), workload);
+        }
     }
 
     let mut round = Round::default();
     let mut disrupted = BTreeSet::new();
-    for (uid, _) in expected.iter().filter(|(uid, count)| serving(uid) < **count) {
-        // Without such a pod, the workload was scaled down.
-        if let Some(pod) = replicas(pods, uid).find(|pod| !is_serving(pod)) {
+    for (uid, before) in record.replicas.iter().filter(|(uid, count)| serving(uid) < **count) {
+        let reason = if let Some(pod) = replicas(pods, uid).find(|pod| !is_serving(pod)) {
             let state = pod.unready().unwrap_or_else(|| "terminating".into());
-            round.waiting.push(format!("pod {} is {state}", pod.metadata.full_name()));
-            disrupted.insert(uid);
-        }
+            format!("pod {} is {state}", pod.metadata.full_name())
+        } else {
+            let Some(workload) = record.owners.get(uid) else { continue };
+            let now = serving(uid);
+            match desired(workload)? {
+                Some(count) if now >= count => continue,
+                Some(count) => format!("{workload} has {now} of its {count} pods; see its events"),
+                // No further eviction can harm it.
+                None if replicas(pods, uid).all(|pod| Side::of_pod(pod) == Some(destination)) => continue,
+                None => format!(
+                    "{workload} has {now} of its former {before} pods; if it was scaled down, restart its old pods yourself"
+                ),
+            }
+        };
+        round.waiting.push(reason);
+        disrupted.insert(uid);
     }
 
     for pod in leaving {
         let name = pod.metadata.full_name();
-        let loss = LOSSES.iter().find(|loss| (loss.affects)(pod) && !allowed.contains(loss.name));
+        let loss = LOSSES.iter().find(|loss| (loss.affects)(pod) && !record.allowed.contains(loss.name));
 
         if pod.metadata.deletion_timestamp.is_some() {
             round.waiting.push(format!("pod {name} is terminating"));
@@ -70,7 +89,7 @@ pub(super) fn round<'a>(
             round.evict.push(pod);
         }
     }
-    round
+    Ok(round)
 }
 
 /// Why a wait has ended.
@@ -124,9 +143,10 @@ fn step(
         return Ok(Progress::Done(Change::Remaining(addresses)));
     }
 
-    let known = record.replicas.len();
-    let Round { evict, mut waiting } = round(&pods, &leaving, &record.allowed, &mut record.replicas);
-    if record.replicas.len() > known {
+    let known = record.owners.len();
+    let Round { evict, mut waiting } =
+        round(&pods, &leaving, side, record, |owner| owner.desired(api.cluster))?;
+    if record.owners.len() > known {
         record.save(api)?;
     }
 

@@ -7,6 +7,7 @@
 mod eviction;
 mod finish;
 mod helpers;
+mod owners;
 mod plan;
 mod plugin;
 mod policies;

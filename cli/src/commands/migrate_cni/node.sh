@@ -115,6 +115,12 @@ clean() {
         if [ -e "/sys/class/net/$link" ]; then ip link delete "$link"; fi
         echo "link $link"
     done
+    # The kernel's IPIP module owns this link, so only its address can go.
+    if [ "$plugin" = calico ] && ip -o address show dev tunl0 2>/dev/null | grep -q inet; then
+        ip address flush dev tunl0
+        ip link set tunl0 down
+        echo "the address of tunl0"
+    fi
     for firewall in $firewalls; do delete_chains "$firewall" "$chains"; done
     nft list tables | grep -E " $plugin(-|$)" | while read -r table; do
         nft "delete $table"

@@ -67,6 +67,7 @@ pub(super) fn make(snapshot: &Snapshot, mut given: Value, namespace: &str, force
         phase: Phase::Installing,
         node: None,
         replicas: BTreeMap::new(),
+        owners: BTreeMap::new(),
         saved: None,
     };
     Ok(Plan { report: report(snapshot, &record, findings)?, choice, record })

@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, Node, Pod};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::owners::Owner;
 use super::plugin::Plugin;
 use super::workloads::has_pod_network;
 use crate::cluster::wait::Progress;
@@ -72,11 +73,19 @@ pub(super) struct Record {
     pub(super) node: Option<String>,
     /// How many ready pods the workloads on that node had before its first eviction, by their UIDs.
     pub(super) replicas: BTreeMap<String, usize>,
+    /// Those workloads, by their UIDs.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) owners: BTreeMap<String, Owner>,
     /// When it was last saved. Any other time in the ConfigMap means that another run has taken over.
     pub(super) saved: Option<String>,
 }
 
 impl Record {
+    pub(super) fn forget_workloads(&mut self) {
+        self.replicas.clear();
+        self.owners.clear();
+    }
+
     pub(super) fn load(cluster: &Cluster) -> Result<Option<Self>> {
         cluster.find::<ConfigMap>(cluster.namespace(), NAME)?.as_ref().map(Self::decode).transpose()
     }

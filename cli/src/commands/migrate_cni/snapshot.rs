@@ -72,10 +72,11 @@ impl Snapshot {
 }
 
 /// Whether users configure a plugin with the objects of this CRD. The plugins keep their state in others.
-fn is_setting(definition: &str) -> bool {
+pub(super) fn is_setting(definition: &str) -> bool {
     const WORDS: [&str; 6] =
         ["policies", "pools", "bgppeer", "envoyconfigs", "hostendpoints", "ciliumnodeconfigs"];
-    const GROUPS: [&str; 3] = ["cilium.io", "crd.projectcalico.org", "policy.networking.k8s.io"];
+    const GROUPS: [&str; 4] =
+        ["cilium.io", "crd.projectcalico.org", "projectcalico.org", "policy.networking.k8s.io"];
 
     let Some((plural, group)) = definition.split_once('.') else { return false };
     GROUPS.contains(&group) && WORDS.iter().any(|word| plural.contains(word))

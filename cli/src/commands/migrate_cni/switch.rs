@@ -35,7 +35,7 @@ pub(super) fn all_nodes(api: &Api, record: &mut Record, side: Side, limit: Optio
 
         // A rollback must not wait for the replacements that have failed on Weir.
         if side == Side::Previous {
-            record.replicas.clear();
+            record.forget_workloads();
         }
         record.node = Some(node.clone());
         record.save(api)?;
@@ -47,7 +47,7 @@ pub(super) fn all_nodes(api: &Api, record: &mut Record, side: Side, limit: Optio
         eviction::run(api, record, node, side)?;
 
         record.node = None;
-        record.replicas.clear();
+        record.forget_workloads();
         record.save(api)?;
         moved += 1;
     }

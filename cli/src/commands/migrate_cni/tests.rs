@@ -1,9 +1,8 @@
-use std::collections::{BTreeMap, BTreeSet};
-
 use k8s_openapi::api::core::v1::Pod;
 use rstest::rstest;
 use serde_json::{Value, json};
 
+use super::record::Side;
 use super::report::Report;
 use super::snapshot::Snapshot;
 use super::{eviction, plan, switch};
@@ -167,17 +166,56 @@ fn pods_that_an_eviction_loses_or_cannot_remove_are_named() {
     assert_eq!(differences(&snapshot), ["bare-pods shop/bare", "empty-dirs shop/cache", "budgets shop/db"]);
 }
 
+#[rstest]
+#[case("globalnetworkpolicies.crd.projectcalico.org", true)]
+#[case("globalnetworkpolicies.projectcalico.org", true)]
+#[case("ipamblocks.projectcalico.org", false)]
+fn both_of_calicos_groups_have_settings(#[case] definition: &str, #[case] expected: bool) {
+    assert_eq!(super::snapshot::is_setting(definition), expected);
+}
+
+/// Rounds of evictions, in which each workload wants this many pods. Each returns the evicted pods and what it waits for.
+fn rounds(desired: Option<usize>) -> impl FnMut(&[Pod]) -> Vec<String> {
+    let mut record = plan::make(&flannel(""), json!({}), "kube-system", false).unwrap().record;
+    move |pods| {
+        let leaving: Vec<_> = pods.iter().filter(|pod| !pod.metadata.name().ends_with("new")).collect();
+        let round = eviction::round(pods, &leaving, Side::Weir, &mut record, |_| Ok(desired)).unwrap();
+        let evicted = round.evict.iter().map(|pod| pod.metadata.name().to_owned());
+        evicted.chain(round.waiting).collect()
+    }
+}
+
+#[rstest]
+#[case(Some(3), "ReplicaSet shop/web has 2 of its 3 pods; see its events")]
+#[case(
+    None,
+    "ReplicaSet shop/web has 2 of its former 3 pods; if it was scaled down, restart its old pods yourself"
+)]
+#[case::scaled_down(Some(2), "web-2")]
+fn evictions_wait_for_a_replacement_that_is_not_created(
+    #[case] desired: Option<usize>,
+    #[case] expected: &str,
+) {
+    let pods = ["web-1", "web-2", "web-3"].map(|name| pod(name, json!({})));
+    let mut round = rounds(desired);
+
+    assert_eq!(round(&pods), ["web-1"]);
+    assert_eq!(round(&pods[1..]), [expected]);
+}
+
+#[test]
+fn a_workload_without_any_pod_is_still_awaited() {
+    let mut round = rounds(Some(1));
+
+    assert_eq!(round(&[pod("web-1", json!({}))]), ["web-1"]);
+    assert_eq!(round(&[]), ["ReplicaSet shop/web has 0 of its 1 pods; see its events"]);
+}
+
 #[test]
 fn a_workload_loses_one_ready_pod_at_a_time() {
     let ready = |name: &str| pod(name, json!({}));
     let unready = |name: &str| pod(name, json!({"status": {"conditions": []}}));
-    let mut expected = BTreeMap::new();
-    let mut round = |pods: &[Pod]| {
-        let leaving: Vec<_> = pods.iter().filter(|pod| !pod.metadata.name().ends_with("new")).collect();
-        let round = eviction::round(pods, &leaving, &BTreeSet::new(), &mut expected);
-        let evicted = round.evict.iter().map(|pod| pod.metadata.name().to_owned());
-        evicted.chain(round.waiting).collect::<Vec<_>>()
-    };
+    let mut round = rounds(Some(1));
 
     assert_eq!(round(&[ready("web-1"), ready("web-2"), unready("broken-1")]), ["web-1", "broken-1"]);
     assert_eq!(round(&[unready("web-new"), ready("web-2")]), ["pod shop/web-new is not ready"]);
@@ -185,5 +223,5 @@ fn a_workload_loses_one_ready_pod_at_a_time() {
     assert_eq!(round(&[ready("web-new"), unready("broken-new")]), [""; 0], "it was scaled down");
 
     let bare = pod("bare", json!({"metadata": {"ownerReferences": null}}));
-    assert_eq!(round(&[bare]), ["evicting pod shop/bare needs --allow bare-pods"]);
+    assert_eq!(rounds(None)(&[bare]), ["evicting pod shop/bare needs --allow bare-pods"]);
 }

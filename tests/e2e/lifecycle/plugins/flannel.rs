@@ -122,6 +122,14 @@ fn a_budget_holds_a_pod(cluster: &Cluster) -> Result<()> {
     expect_switched(cluster, "n1 n2")
 }
 
+fn a_quota_refuses_a_replacement(cluster: &Cluster) -> Result<()> {
+    cluster.kubectl(&["-n", "shop", "create", "quota", "none", "--hard=pods=0"])?;
+    expect_refusal(cluster, "--apply --timeout 20", &["ReplicaSet shop/web-", "has 2 of its 3 pods"])?;
+    cluster.kubectl(&["-n", "shop", "delete", "quota", "none"])?;
+    cluster.kubectl(&["-n", "shop", "rollout", "status", "deployment/web", "--timeout=120s"])?;
+    expect_switched(cluster, "n1 n2")
+}
+
 /// The outage is after projectcalico/calico#6398.
 fn resumes_after_a_kill_and_an_outage(cluster: &Cluster) -> Result<()> {
     let mut is_midway = false;
@@ -192,6 +200,7 @@ fn three_nodes_switch_under_load() -> Result<()> {
             step("restarts of both plugins", || both_plugins_restart(cluster, &shop))?;
             step("a broken node", || a_broken_node_stops_the_switch(cluster))?;
             step("a disruption budget", || a_budget_holds_a_pod(cluster))?;
+            step("a quota", || a_quota_refuses_a_replacement(cluster))?;
 
             migrate(cluster, "--rollback --timeout 120")?;
             expect_switched(cluster, "")?;
