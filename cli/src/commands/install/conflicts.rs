@@ -52,7 +52,9 @@ fn other_plugins(found: &Found, values: &Value, findings: &mut Findings) {
     let remedy = match found.distribution {
         Distribution::K3s => "start k3s with --flannel-backend=none",
         Distribution::Rke2 => "set `cni: none` in RKE2's configuration",
-        Distribution::Talos => "set cluster.network.cni.name to none",
+        Distribution::Talos => {
+            "delete the KubeFlannelCNIConfig document, or before Talos 1.14 set cluster.network.cni.name to none"
+        }
         Distribution::Other => "create the cluster without one (kind: disableDefaultCNI)",
     };
     let mut report = |subject: String| {
