@@ -1,5 +1,7 @@
 //! Merges the clusters' exports of one Service. Ports add up, and in any conflict the oldest export wins.
 
+use std::collections::BTreeSet;
+
 use k8s_openapi::api::discovery::v1::EndpointPort;
 
 use super::exports::Export;
@@ -80,10 +82,20 @@ fn conflict(oldest: &Export, export: &Export) -> Option<Problem> {
         ("PortConflict", "their ports")
     } else if first.affinity_seconds != other.affinity_seconds {
         ("SessionAffinityConflict", "session affinity")
+    } else if first.is_node_local != other.is_node_local {
+        ("InternalTrafficPolicyConflict", "internalTrafficPolicy")
+    } else if first.traffic_distribution != other.traffic_distribution {
+        ("TrafficDistributionConflict", "trafficDistribution")
     } else if first.metadata.exported_labels != other.metadata.exported_labels {
         ("LabelsConflict", "exportedLabels")
     } else if first.metadata.exported_annotations != other.metadata.exported_annotations {
         ("AnnotationsConflict", "exportedAnnotations")
+    } else if BTreeSet::from_iter(&first.families) != BTreeSet::from_iter(&other.families) {
+        let message = format!(
+            "the exports of {} and {} differ in their IP families, so a client may reach only one of them",
+            oldest.cluster, export.cluster
+        );
+        return Some(Problem::new("IPFamilyConflict", message));
     } else {
         return None;
     };

@@ -83,6 +83,9 @@ pub(super) struct Definition {
     pub(super) ports: Vec<Port>,
     pub(super) families: Vec<String>,
     pub(super) affinity_seconds: Option<i32>,
+    /// Its `internalTrafficPolicy` is `Local`.
+    pub(super) is_node_local: bool,
+    pub(super) traffic_distribution: Option<String>,
     pub(super) metadata: ExportSpec,
 }
 
@@ -107,7 +110,6 @@ pub(super) struct ServiceView {
     pub(super) definition: Definition,
     pub(super) cluster_ips: Vec<String>,
     pub(super) is_external_name: bool,
-    pub(super) prefers_local: bool,
     pub(super) vpc: Option<String>,
     pub(super) own_version: Option<String>,
 }
@@ -131,6 +133,8 @@ impl From<Service> for ServiceView {
             affinity_seconds: spec
                 .session_affinity_config
                 .and_then(|config| config.client_ip?.timeout_seconds),
+            is_node_local: spec.internal_traffic_policy.as_deref() == Some("Local"),
+            traffic_distribution: spec.traffic_distribution,
             ..Definition::default()
         };
         definition.ports.sort();
@@ -139,7 +143,6 @@ impl From<Service> for ServiceView {
             definition,
             cluster_ips: spec.cluster_ips.unwrap_or_default(),
             is_external_name: spec.type_.as_deref() == Some("ExternalName"),
-            prefers_local: spec.traffic_distribution.is_some(),
             vpc,
             own_version,
         }

@@ -76,12 +76,11 @@ impl Import {
         Some(SessionAffinityConfig { client_ip: Some(ClientIPConfig { timeout_seconds: Some(seconds) }) })
     }
 
-    /// It has all of the cluster's families, since its first could not change later. A headless import needs none.
-    pub(super) fn service(&self) -> Option<Service> {
-        if self.merged.definition.is_headless {
-            return None;
-        }
-
+    /// It has all of the cluster's families, since its first could not change later.
+    ///
+    /// A headless import has one too: CoreDNS names each address of a slice after its Service, and otherwise fails all
+    /// reverse lookups of that address.
+    pub(super) fn service(&self) -> Service {
         let ports = self.merged.definition.ports.iter().map(|port| ServicePort {
             name: Some(port.name.clone()),
             protocol: Some(port.protocol.clone()),
@@ -91,13 +90,14 @@ impl Import {
         });
         let spec = ServiceSpec {
             type_: Some("ClusterIP".into()),
+            cluster_ip: self.merged.definition.is_headless.then(|| "None".into()),
             ip_family_policy: Some("PreferDualStack".into()),
             ports: Some(ports.collect()),
             session_affinity: Some(self.affinity().into()),
             session_affinity_config: self.affinity_config(),
             ..ServiceSpec::default()
         };
-        Some(Service { metadata: self.metadata(service_key(&self.key).name), spec: Some(spec), status: None })
+        Service { metadata: self.metadata(service_key(&self.key).name), spec: Some(spec), status: None }
     }
 
     pub(super) fn slices(&self) -> impl Iterator<Item = EndpointSlice> {
@@ -113,9 +113,7 @@ impl Import {
         let labels = metadata.labels.get_or_insert_default();
         labels.insert(CLUSTER_LABEL.into(), export.cluster.clone());
         labels.insert("endpointslice.kubernetes.io/managed-by".into(), MANAGER.into());
-        if !self.merged.definition.is_headless {
-            labels.insert(SERVICE_LABEL.into(), service_key(&self.key).name);
-        }
+        labels.insert(SERVICE_LABEL.into(), service_key(&self.key).name);
 
         let ports = self.merged.ports_of(export, slice);
         let stands_by = self.preferred.as_ref().is_some_and(|preferred| {
@@ -147,12 +145,22 @@ impl Import {
         let ips: Vec<_> =
             cluster_ips.iter().filter(|_| !definition.is_headless).filter(is_exported).collect();
 
+        let families = match definition.is_headless {
+            true => definition.families.iter().map(String::as_str).collect::<Vec<_>>(),
+            false => ips.iter().map(|ip| family(ip)).collect(),
+        };
+
         let mut spec = json!({
             "type": if definition.is_headless { "Headless" } else { "ClusterSetIP" },
             "ips": ips,
             "ports": definition.ports,
+            "ipFamilies": families,
             "sessionAffinity": self.affinity(),
+            "internalTrafficPolicy": if definition.is_node_local { "Local" } else { "Cluster" },
         });
+        if let Some(distribution) = &definition.traffic_distribution {
+            spec["trafficDistribution"] = json!(distribution);
+        }
         if let Some(config) = self.affinity_config() {
             spec["sessionAffinityConfig"] = json!(config);
         }

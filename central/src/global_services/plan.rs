@@ -59,7 +59,8 @@ pub(super) fn make(local: &Local, peers: &Peers, routing: &Routing) -> Plan {
             continue;
         }
 
-        let prefers_local = local.source.services.get(&key).is_some_and(|service| service.prefers_local);
+        let service = local.source.services.get(&key);
+        let prefers_local = service.is_some_and(|it| it.definition.traffic_distribution.is_some());
         let preferred = (prefers_local && !merged.definition.is_headless).then(|| routing.zone.clone());
         plan.imports.push(Import { key, merged, preferred });
     }

@@ -102,9 +102,41 @@ fn an_import_has_addresses_only_in_the_exported_families() {
     let import = import(&[&export("west", 2, &[("http", 80)])], None);
     let both = import.object(&["fd00::1".into(), "10.96.0.5".into()], &[]).data;
     assert_eq!(both["spec"]["ips"], json!(["10.96.0.5"]));
+    assert_eq!(both["spec"]["ipFamilies"], json!(["IPv4"]));
 
     let other = import.object(&["fd00::1".into()], &[]).data;
     assert_eq!(other["status"]["conditions"][0]["reason"], "IPFamilyNotSupported");
+}
+
+#[test]
+fn the_oldest_export_gives_the_traffic_settings_and_a_difference_is_a_conflict() {
+    let mut east = export("east", 1, &[("http", 80)]);
+    let west = export("west", 2, &[("http", 80)]);
+    let conflict = |east: &Export| import(&[east, &west], None).merged.conflict.map(|it| it.reason);
+    assert_eq!(conflict(&east), None);
+
+    east.definition.families.push("IPv6".into());
+    assert_eq!(conflict(&east), Some("IPFamilyConflict"));
+    east.definition.traffic_distribution = Some("PreferClose".into());
+    assert_eq!(conflict(&east), Some("TrafficDistributionConflict"));
+    east.definition.is_node_local = true;
+    assert_eq!(conflict(&east), Some("InternalTrafficPolicyConflict"));
+
+    let spec = &import(&[&west, &east], None).object(&[], &[]).data["spec"];
+    assert_eq!([&spec["trafficDistribution"], &spec["internalTrafficPolicy"]], ["PreferClose", "Local"]);
+}
+
+#[test]
+fn the_slices_of_a_headless_import_belong_to_a_headless_service() {
+    let mut west = export("west", 2, &[("http", 80)]);
+    west.definition.is_headless = true;
+    let import = import(&[&west], None);
+
+    let service = import.service();
+    let labels = import.slices().next().unwrap().metadata.labels.unwrap();
+    assert_eq!(labels.get("kubernetes.io/service-name"), service.metadata.name.as_ref());
+    assert_eq!(service.spec.unwrap().cluster_ip.unwrap(), "None");
+    assert_eq!(import.object(&["None".into()], &[]).data["spec"]["ips"], json!([]));
 }
 
 #[test]

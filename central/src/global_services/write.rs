@@ -222,8 +222,11 @@ fn generated(local: &Local) -> BTreeMap<Id, String> {
 
 fn bodies(import: &Import, local: &Local) -> Vec<(Id, Value)> {
     let service = objects::service_key(&import.key);
-    let cluster_ips =
-        local.source.services.get(&service).map(|it| it.cluster_ips.clone()).unwrap_or_default();
+    // A Service cannot become headless, or cease to be. It is deleted, and the next pass creates it.
+    let existing = local.source.services.get(&service);
+    let must_go =
+        existing.as_ref().is_some_and(|it| it.definition.is_headless != import.merged.definition.is_headless);
+    let cluster_ips = existing.filter(|_| !must_go).map(|it| it.cluster_ips.clone()).unwrap_or_default();
     let conditions = local.imports.get(&import.key).map(|it| it.conditions.clone()).unwrap_or_default();
 
     // New endpoints go first, so that a change of clusters leaves no moment without any.
@@ -233,7 +236,7 @@ fn bodies(import: &Import, local: &Local) -> Vec<(Id, Value)> {
     });
 
     let mut all = Vec::new();
-    all.extend(import.service().map(|object| ((Kind::Service, service), json!(object))));
+    all.extend((!must_go).then(|| ((Kind::Service, service), json!(import.service()))));
     all.extend(slices.iter().map(|slice| ((Kind::EndpointSlice, Key::of(&slice.metadata)), json!(slice))));
     all.push(((Kind::ServiceImport, import.key.clone()), json!(import.object(&cluster_ips, &conditions))));
     all

@@ -177,7 +177,22 @@ impl Shop<'_> {
                 &["db-0"],
             )?;
         }
-        Ok(())
+
+        let address = example::ready_pod(&self.west.lab, SHOP, "db-0")?.addresses[0];
+        eventually("a reverse lookup", || {
+            let script = format!("nslookup {address} | grep db-0.db-clusterset.shop.svc.cluster.local");
+            self.client.source().shell(&self.east.lab, &script)
+        })?;
+
+        kubectl(self.west, "-n shop delete service db")?;
+        e2e::routed::create(self.west, "Service", SHOP, "db", e2e::routed::service_spec("db", PORT))?;
+        eventually("the import to get addresses", || {
+            let ips =
+                kubectl(self.east, "-n shop get serviceimport db -o=jsonpath={.spec.ipFamilies}{.spec.ips}")?;
+            ensure!(ips.starts_with(r#"["IPv4","IPv6"]["10."#), "{ips}");
+            Ok(())
+        })?;
+        expect_answers(self.east, &self.client, &format!("db-clusterset:{PORT}"), &["db-0"])
     }
 
     fn a_peer_cannot_claim_local_addresses(&self) -> Result<()> {
