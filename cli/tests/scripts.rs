@@ -130,6 +130,7 @@ done
 watch() {
     . "$scripts/watchdog.sh"
     patience=1
+    loop_seconds=${short_loop:-$loop_seconds}
     run watchdog watch_daemons "$PWD/ovsdb-server.pid" "$PWD/ovs-vswitchd.pid" "$PWD/ovn-controller.pid"
 }
 "#;
@@ -173,10 +174,18 @@ fn a_daemon_that_hangs_is_restarted_alone(#[case] behaviors: &str, #[case] hung:
     assert!(log.contains(&format!("killing {hung}")) && log.matches("restarting").count() == 1, "{log}");
 }
 
+#[test]
+fn a_daemon_that_loops_is_restarted_alone() {
+    let script =
+        "cp ovs-vswitchd.pid old; short_loop=2; watch; while cmp -s ovs-vswitchd.pid old; do sleep 0.1; done";
+    let log = beside("fine busy hung", script).1;
+    assert!(log.contains("killing ovs-vswitchd: busy") && log.matches("restarting").count() == 1, "{log}");
+}
+
 #[rstest]
 #[case::computing("")]
 // Runnable, but its CPU time does not advance.
-#[case::starved("printf '#!/bin/sh\\necho 7' > awk; chmod +x awk")]
+#[case::starved("short_loop=1; printf '#!/bin/sh\\necho 7' > awk; chmod +x awk")]
 fn a_busy_daemon_keeps_running(#[case] setup: &str) {
     let script = "touch unanswered; watch; until [ $(wc -l < unanswered) -gt 6 ]; do sleep 0.1; done";
     let log = beside("fine fine busy", &format!("{setup}\n{script}")).1;

@@ -3,6 +3,8 @@
 
 # Seconds that a daemon has to answer one check.
 patience=4
+# Seconds after which a busy daemon that does not answer counts as looping.
+loop_seconds=300
 
 # Sets `pid`. Pid files outlive the container, so the number may belong to another process by now.
 is_running() {
@@ -57,7 +59,13 @@ examine_all() {
     done
 }
 
-# Kills a daemon that is stalled in consecutive checks, so that the supervisor restarts it. Needs supervise.sh.
+# Whether the daemon has been busy for `loop_seconds`, and has used a CPU for half of that. One that waits has not.
+is_looping() {
+    [ $(($(date +%s) - since)) -ge "$loop_seconds" ] &&
+        [ $(($(cpu_time "/proc/$pid/stat") - time_before)) -ge $((loop_seconds * 50)) ]
+}
+
+# Kills a daemon that loops or is stalled in consecutive checks, so that the supervisor restarts it. Needs supervise.sh.
 watch_daemons() {
     previous=''
     while kill -0 $$ 2> /dev/null; do
@@ -65,13 +73,21 @@ watch_daemons() {
         if [ "$state $pid" != "$previous" ]; then
             previous="$state $pid"
             checks=0
+            since=$(date +%s)
+            time_before=$(cpu_time "/proc/$pid/stat")
             [ "$state" != busy ] || say "$daemon does not answer but is busy, so it keeps running"
         fi
         checks=$((checks + 1))
         # Only ovn-controller restarts without losing packets.
         limit=15
         [ "$daemon" != ovn-controller ] || limit=5
-        if [ "$state" != stalled ]; then
+        if [ "$state" = busy ] && is_looping; then
+            say "killing $daemon: busy without an answer for $loop_seconds s"
+            kill -s KILL "$pid" || true
+            previous=''
+            # If it was only a long computation, a later attempt finishes.
+            loop_seconds=$((loop_seconds * 2))
+        elif [ "$state" != stalled ]; then
             sleep "$patience"
         elif [ "$checks" -ge "$limit" ]; then
             say "killing $daemon: no answer and no progress for $((checks * patience)) s"
