@@ -120,7 +120,7 @@ pub(super) fn checksum(value: &impl Hash) -> u64 {
 
 async fn write(folder: &Path, ports: &Ports) -> Result<()> {
     let cookie = format!("cookie={:#x}", COOKIE | checksum(ports));
-    let flows = flows(ports);
+    let mut flows = flows(ports);
 
     let dump =
         ofctl(folder, "dump-flows", &format!("table=0,cookie={COOKIE:#x}/0xffffffff00000000"), None).await?;
@@ -130,10 +130,10 @@ async fn write(folder: &Path, ports: &Ports) -> Result<()> {
         return Ok(());
     }
 
-    // A meter's number decides its rate, so one that is no longer used can stay for the next tenant.
-    let meters = Meters::read(folder).await?;
-    for (meter, limit) in (FIRST_METER..).zip(LIMITS.iter().cycle()).take(ports.len() * LIMITS.len()) {
-        meters.set(folder, meter, limit.packets_per_second).await?;
+    let outcome = add_meters(folder, ports.len()).await;
+    if outcome.is_err() {
+        // The drops need no meter. The limits are tried again with the next check.
+        flows.retain(|flow| flow.ends_with("actions=drop"));
     }
 
     if !flows.is_empty()
@@ -148,6 +148,15 @@ async fn write(folder: &Path, ports: &Ports) -> Result<()> {
     let added = flows.iter().map(|flow| format!("add table=0,priority=60000,{cookie},{flow}\n"));
     let deleted = former.iter().map(|cookie| format!("delete table=0,{cookie}/-1\n"));
     ofctl(folder, "add-flows", "-", Some(&added.chain(deleted).collect::<String>())).await?;
+    outcome
+}
+
+/// A meter's number decides its rate, so one that is no longer used can stay for the next tenant.
+async fn add_meters(folder: &Path, namespaces: usize) -> Result<()> {
+    let meters = Meters::read(folder).await?;
+    for (meter, limit) in (FIRST_METER..).zip(LIMITS.iter().cycle()).take(namespaces * LIMITS.len()) {
+        meters.set(folder, meter, limit.packets_per_second).await?;
+    }
     Ok(())
 }
 
