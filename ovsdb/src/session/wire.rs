@@ -148,6 +148,18 @@ struct InResult {
     error: Option<String>,
     #[serde(default)]
     details: String,
+    /// The operating system's error, such as that of a full disk.
+    #[serde(rename = "io-error")]
+    io_error: Option<String>,
+}
+
+impl InResult {
+    fn explanation(&self) -> String {
+        match &self.io_error {
+            Some(cause) => format!("{} ({cause})", self.details),
+            None => self.details.clone(),
+        }
+    }
 }
 
 /// Reads the result of a `transact` of `count` operations. `tables` gives the
@@ -165,9 +177,9 @@ pub(super) fn parse_results(
     if let Some((index, error, details)) = items
         .iter()
         .enumerate()
-        .find_map(|(i, r)| r.as_ref().and_then(|r| Some((i, r.error.as_ref()?, &r.details))))
+        .find_map(|(i, r)| r.as_ref().and_then(|r| Some((i, r.error.as_ref()?, r.explanation()))))
     {
-        return Err(TransactError::from_wire(error, (index < count).then_some(index), details.clone()));
+        return Err(TransactError::from_wire(error, (index < count).then_some(index), details));
     }
     let mut results = Vec::with_capacity(count);
     for (index, item) in items.into_iter().take(count).enumerate() {
@@ -203,4 +215,16 @@ fn read_row(
             Ok((name, value))
         })
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_write_names_the_operating_systems_error() {
+        let reply = r#"[{}, {"error": "I/O error", "details": "nb.db: write failed", "io-error": "No space left on device"}]"#;
+        let error = parse_results(Some(serde_json::from_str(reply).unwrap()), 1, &[], None).unwrap_err();
+        assert_eq!(error.to_string(), "I/O error: nb.db: write failed (No space left on device)");
+    }
 }
