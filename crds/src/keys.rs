@@ -24,6 +24,8 @@ pub const DEPRECATED_FINALIZER: &str = "kube-ovn-controller";
 pub const KEPT_IN_DEFAULT_VPC: &str = "KeptInDefaultVpc";
 /// The same for a subnet that stays in a custom VPC.
 pub const KEPT_IN_OTHER_VPC: &str = "KeptInOtherVpc";
+/// The type of the condition, and the reason of the event, that come before a limit of OVN is reached.
+pub const NEAR_OVN_LIMIT: &str = "NearOvnLimit";
 
 /// Key of a pod annotation for one provider: `<provider>.kubernetes.io/<name>`.
 ///

@@ -75,6 +75,8 @@ struct Summary {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     interconnection: Vec<Line>,
     nearly_full: Vec<Usage>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    near_ovn_limits: Vec<Failing>,
     expiring_certificates: Vec<String>,
     failing_objects: Vec<Failing>,
 }
@@ -165,26 +167,21 @@ fn summarize(cluster: &Cluster, recipient: &Recipient) -> Result<Summary> {
         Some("external") => "external, reached from",
         _ => "on",
     };
+    let storage_error = storage_error(&controller["core"]["failing"]);
     let databases =
         [("nb", "northbound"), ("sb", "southbound"), ("northd", "ovn-northd")].map(|(role, name)| {
             let leader = pods.iter().find(|pod| {
                 pod.metadata.label(&format!("ovn-{role}-leader")) == Some("true") && pod.is_ready()
             });
-            let detail = leader
+            let mut detail = leader
                 .map_or("no ready leader".to_owned(), |pod| format!("{place} node {}", pod.node_name()));
-            Line { name: name.to_owned(), healthy: leader.is_some(), detail }
+            let error = storage_error.filter(|_| role == "nb");
+            detail.extend(error.map(|error| format!("; it cannot write to its disk: {error}")));
+            Line { name: name.to_owned(), healthy: leader.is_some() && error.is_none(), detail }
         });
 
     let snapshot = Snapshot::load(cluster)?;
-    let mut failing_objects = snapshot.failing();
-    for (key, kind, reason) in
-        [("failing", "OVN rows of", "TransactionFailed"), ("refused", "Update of", "Rejected")]
-    {
-        let entries = controller["core"][key].as_object().into_iter().flatten();
-        failing_objects.extend(
-            entries.map(|(name, message)| Failing::new(kind, name.clone(), reason, field(message, ""))),
-        );
-    }
+    let failing_objects = with_failed_writes(snapshot.failing(), &controller["core"]);
     let nearly_full = snapshot.usage().into_iter().filter(|usage| usage.fraction() >= NEARLY_FULL).collect();
     let encryption = encryption(cluster, &snapshot.nodes)?;
     let zone = cluster.find(cluster.namespace(), crds::interconnection::CONFIG_MAP)?;
@@ -201,8 +198,34 @@ fn summarize(cluster: &Cluster, recipient: &Recipient) -> Result<Summary> {
         bgp: snapshot.nodes.iter().flat_map(routing::sessions).map(Line::new).collect(),
         interconnection: zone.iter().flat_map(routing::interconnection).map(Line::new).collect(),
         nearly_full,
+        near_ovn_limits: snapshot.near_ovn_limits(),
         failing_objects,
     })
+}
+
+/// The error, among those of the controller's transactions, that comes from the database's disk.
+fn storage_error(failing: &Value) -> Option<&str> {
+    let mut errors = failing.as_object()?.values().filter_map(Value::as_str);
+    errors.find(|error| error.contains(&ovsdb::TransactErrorKind::Io.to_string()))
+}
+
+/// Adds what the controller cannot write. An object that is listed already gets that cause, instead of a second line.
+fn with_failed_writes(mut objects: Vec<Failing>, core: &Value) -> Vec<Failing> {
+    let places: BTreeMap<_, _> =
+        objects.iter().map(|it| format!("{} {}", it.kind, it.name)).zip(0..).collect();
+
+    for (key, kind, reason) in
+        [("failing", "OVN rows of", "TransactionFailed"), ("refused", "Update of", "Rejected")]
+    {
+        for (name, message) in core[key].as_object().into_iter().flatten() {
+            let message = field(message, "");
+            match places.get(name).filter(|_| key == "failing") {
+                Some(place) => message.clone_into(&mut objects[*place].message),
+                None => objects.push(Failing::new(kind, name.clone(), reason, message)),
+            }
+        }
+    }
+    objects
 }
 
 fn encryption(cluster: &Cluster, nodes: &[Node]) -> Result<Vec<Line>> {
@@ -332,6 +355,12 @@ fn text(summary: &Summary) -> String {
     for Usage { kind, name, family, used, available } in &summary.nearly_full {
         let _ = write!(text, "\n  {kind} {name}: {available} {family} addresses free, {used} used");
     }
+    if !summary.near_ovn_limits.is_empty() {
+        text += "\n\nNear a limit of OVN";
+    }
+    for Failing { kind, name, message, .. } in &summary.near_ovn_limits {
+        let _ = write!(text, "\n  {kind} {name}: {message}");
+    }
     let _ =
         write!(text, "\n\nFailing objects{}", if summary.failing_objects.is_empty() { ": none" } else { "" });
     // One line for the pods of a Deployment that all fail alike.
@@ -357,4 +386,26 @@ fn isolation(status: &Value) -> String {
     }
     let lines = objects.iter().map(|(message, names)| format!("\n  {}: {message}", some_of(names)));
     format!("\n\nTenant isolation{}", lines.collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_is_named_once_for_each_object() {
+        let full = "I/O error: /etc/ovn/ovnnb_db.db: write failed (No space left on device)";
+        let core = json!({"failing": {"Pod a/web": full, "NetworkPolicy a/deny": full}});
+        let pending = Failing::new("Pod", "a/web".into(), "FailedCreatePodSandBox", "timed out");
+
+        let objects = with_failed_writes(vec![pending], &core);
+        let lines: Vec<_> =
+            objects.iter().map(|it| format!("{} {}: {}", it.kind, it.name, it.message)).collect();
+        assert_eq!(
+            lines,
+            [format!("Pod a/web: {full}"), format!("OVN rows of NetworkPolicy a/deny: {full}")]
+        );
+        assert_eq!(storage_error(&core["failing"]), Some(full));
+        assert_eq!(storage_error(&json!({"Subnet a": "constraint violation"})), None);
+    }
 }

@@ -90,6 +90,11 @@ impl Snapshot {
         causes::sorted(nodes.chain(self.objects.iter().filter_map(failed_condition)).chain(pods).collect())
     }
 
+    pub(crate) fn near_ovn_limits(&self) -> Vec<Failing> {
+        let is_near = |it: &Condition| it.r#type == keys::NEAR_OVN_LIMIT && it.status == "True";
+        self.objects.iter().filter_map(|object| first_condition(object, is_near)).collect()
+    }
+
     /// The fullest first.
     pub(crate) fn usage(&self) -> Vec<Usage> {
         usage::of(&of_kind(&self.objects), &of_kind(&self.objects))
@@ -111,11 +116,14 @@ struct Conditions {
 }
 
 fn failed_condition(object: &Object) -> Option<Failing> {
-    let WithConditions { metadata, status } = object.decode();
-    let has_failed = |it: &Condition| {
+    first_condition(object, |it| {
         matches!((&*it.r#type, &*it.status), ("Ready" | "ServicesLinked", "False") | ("Error", "True"))
-    };
-    let Condition { node, reason, message, .. } = status.conditions.into_iter().find(has_failed)?;
+    })
+}
+
+fn first_condition(object: &Object, is_wanted: impl Fn(&Condition) -> bool) -> Option<Failing> {
+    let WithConditions { metadata, status } = object.decode();
+    let Condition { node, reason, message, .. } = status.conditions.into_iter().find(is_wanted)?;
     let message = if node.is_empty() { message } else { format!("node {node}: {message}") };
     Some(Failing::new(object.kind(), metadata.full_name(), &reason, &message))
 }

@@ -31,6 +31,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Subnet {{ $labels.subnet_name }} has used over 90% of its addresses."
+      - alert: WeirSwitchNearlyFull
+        expr: max(weir_ovn_switch_ports / weir_ovn_switch_port_limit) > 0.9
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A switch has over 90% of the ports that OVN can bind. weir status names it."
+      - alert: WeirOVNNearlyFull
+        expr: max(weir_ovn_datapaths / weir_ovn_datapath_limit) > 0.9
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster has over 90% of the switches and routers that OVN can hold."
       - alert: WeirPodsWithoutAddress
         expr: max(weir_refused) > 0
         for: 5m

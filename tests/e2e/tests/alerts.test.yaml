@@ -9,6 +9,10 @@ tests:
       - {series: 'weir_watch_age_seconds{kind="pods"}', values: 30x30}
       - {series: 'subnet_used_ip_count{subnet_name="a"}', values: 80x30}
       - {series: 'subnet_available_ip_count{subnet_name="a"}', values: 20x30}
+      - {series: 'weir_ovn_switch_ports', values: 1800x30}
+      - {series: 'weir_ovn_switch_port_limit', values: 2047x30}
+      - {series: 'weir_ovn_datapaths', values: 3600x30}
+      - {series: 'weir_ovn_datapath_limit', values: 4095x30}
       - {series: 'weir_refused', values: 0x30}
       - {series: 'weir_certificate_expiry_timestamp_seconds{file="cert",instance="n1"}', values: 2700000x30}
       - {series: 'weir_limited_interfaces{mechanism="missing",instance="n1"}', values: 0x30}
@@ -28,6 +32,10 @@ tests:
       - {series: 'weir_watch_age_seconds{kind="pods"}', values: 700x30}
       - {series: 'subnet_used_ip_count{subnet_name="a"}', values: 95x30}
       - {series: 'subnet_available_ip_count{subnet_name="a"}', values: 5x30}
+      - {series: 'weir_ovn_switch_ports', values: 1900x30}
+      - {series: 'weir_ovn_switch_port_limit', values: 2047x30}
+      - {series: 'weir_ovn_datapaths', values: 3800x30}
+      - {series: 'weir_ovn_datapath_limit', values: 4095x30}
       - {series: 'weir_refused', values: 2x30}
       - {series: 'weir_certificate_expiry_timestamp_seconds{file="cert",instance="n1"}', values: 2500000x30}
       - {series: 'weir_limited_interfaces{mechanism="missing",instance="n1"}', values: 1x30}
@@ -63,6 +71,16 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, subnet_name: a}
             exp_annotations: {summary: "Subnet a has used over 90% of its addresses."}
+      - alertname: WeirSwitchNearlyFull
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "A switch has over 90% of the ports that OVN can bind. weir status names it."}
+      - alertname: WeirOVNNearlyFull
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "The cluster has over 90% of the switches and routers that OVN can hold."}
       - alertname: WeirPodsWithoutAddress
         eval_time: 20m
         exp_alerts:

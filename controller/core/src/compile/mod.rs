@@ -57,6 +57,7 @@ mod aliases;
 pub(crate) mod balancer;
 pub(crate) mod bandwidth;
 mod bgp_conf;
+mod capacity;
 mod cluster_dns;
 mod conntrack;
 mod coredns;

@@ -54,6 +54,9 @@ pub(crate) enum StoreKey {
     /// The pods of a namespace on a node, rounded up.
     PodsOnNode(Arc<str>, Arc<str>),
     SmallestConntrackTable,
+    OvnLimits,
+    NearPortLimit(Arc<str>),
+    NearDatapathLimit,
     /// The entries that an address set has in the database.
     EntriesInForce(Arc<str>),
     SubnetDomain(Arc<str>),

@@ -1,6 +1,7 @@
 //! The data that the stages exchange: objects, views, facts, and the pipeline's inputs and outputs.
 
 pub(crate) mod block_list;
+pub(crate) mod capacity;
 pub(crate) mod compiled;
 pub mod config;
 pub(crate) mod cost;

@@ -111,6 +111,7 @@ pub const OWN_REASONS: &[&str] = &[
     super::isolation::NOT_ADMITTED,
     super::isolation::RESTRICTED,
     super::isolation::OVER_BUDGET,
+    crds::keys::NEAR_OVN_LIMIT,
     super::isolation::DELAYED,
 ];
 

@@ -66,6 +66,7 @@ impl Core {
         let (allocations, refused, _) = self.world.lease_counts();
         let (commit_groups, _, commit_in_flight, commit_failing) = self.commit.backlog();
         let (publish_backlog, publish_in_flight, drift) = self.publish.backlog();
+        let stores = self.world.stores();
         Counters {
             compiled,
             compiled_unchanged,
@@ -82,6 +83,10 @@ impl Core {
             commit_in_flight,
             commit_failing,
             unclaimed_rows: self.commit.unclaimed().values().sum(),
+            datapaths: stores.datapaths(),
+            datapath_limit: stores.ovn_limits().datapaths,
+            switch_ports: stores.ports_of_fullest_switch(),
+            switch_port_limit: stores.ovn_limits().ports(),
             commit: self.commit.counters().clone(),
             publish_backlog,
             publish_in_flight,
@@ -106,7 +111,7 @@ impl Core {
         let unclaimed: BTreeMap<&str, usize> =
             self.commit.unclaimed().iter().map(|(table, count)| (table.name(), *count)).collect();
         let failing: BTreeMap<String, &String> =
-            self.publish.failing().iter().map(|(unit, error)| (format!("{unit:?}"), error)).collect();
+            self.publish.failing().iter().map(|(unit, error)| (unit.to_string(), error)).collect();
         let refused: BTreeMap<String, &String> =
             self.publish.refused().map(|(object, error)| (object.to_string(), error)).collect();
         let warnings = self.findings.values().flatten().take(LISTED_WARNINGS).map(|event| {

@@ -8,8 +8,9 @@ use ovsdb::RowChange;
 use super::Core;
 use super::pacing::{Bill, Change};
 use crate::compile::routed::shared::CONNECTED_SETS;
-use crate::model::compiled::{Kind, Table};
+use crate::model::compiled::{Kind, RowKey, Table};
 use crate::reconcile::commit;
+use crate::world::switch_ports;
 
 /// The most waiting changes that one input releases.
 const RELEASES: usize = 32;
@@ -87,6 +88,27 @@ impl Core {
             for key in commit::changed_in(change, column) {
                 let backends = change.new.as_ref().and_then(|row| row.map_get(column, &key));
                 self.world.stores_mut().set_backends_in_force(&name, key.clone(), backends);
+            }
+        }
+    }
+
+    /// Records OVN's limits, and how much of them the database uses.
+    pub(super) fn note_capacity(&mut self, changes: &[RowChange]) {
+        let global = self.commit.row(&RowKey::new(Table::NbGlobal, "."));
+        let max_tunid = global.and_then(|row| row.map_get("options", "max_tunid")?.parse().ok());
+        switch_ports::set_max_tunid(&mut self.world, max_tunid);
+        self.world.stores_mut().set_datapaths(self.commit.datapath_count());
+        self.commit.set_limits(self.world.stores().ovn_limits());
+
+        for change in changes.iter().filter(|change| *change.table == *Table::LogicalSwitch.name()) {
+            for name in change.old.iter().chain(&change.new).filter_map(|row| row.str("name")) {
+                let key = RowKey::new(Table::LogicalSwitch, name);
+                let ports = self.commit.row(&key).and_then(|row| row.get("ports")?.as_set());
+                switch_ports::set_switch_ports(
+                    &mut self.world,
+                    &key.key,
+                    ports.map_or(0, ovsdb::AtomSet::len),
+                );
             }
         }
     }

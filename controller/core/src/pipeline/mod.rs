@@ -72,6 +72,14 @@ pub struct Counters {
     pub commit_failing: usize,
     /// Rows of known tables that no enabled class claims.
     pub unclaimed_rows: usize,
+    /// Switches and routers in the database.
+    pub datapaths: usize,
+    /// The most that OVN can hold.
+    pub datapath_limit: usize,
+    /// Ports of the fullest switch.
+    pub switch_ports: usize,
+    /// The most that OVN binds on one switch.
+    pub switch_port_limit: usize,
     /// Of commit.
     pub commit: commit::Counters,
     /// Objects queued for the publish stage.
@@ -203,12 +211,14 @@ impl Core {
                 let config = self.world.config.clone();
                 let keys = self.commit.loaded(&config, &self.desired, replica, &changes, schema);
                 self.note_backends(&changes);
+                self.note_capacity(&changes);
                 self.note_ports(&keys);
             }
             Input::NbChanged { replica, changes } => {
                 let config = self.world.config.clone();
                 let keys = self.commit.changed(&config, &self.desired, replica, &changes);
                 self.note_backends(&changes);
+                self.note_capacity(&changes);
                 self.note_ports(&keys);
             }
             Input::NbLost => self.commit.lost(),
@@ -389,7 +399,7 @@ impl Core {
     fn conflict(&self, unit: &UnitKey) -> Option<String> {
         let conflict = self.desired.conflicts().get(unit)?.first()?;
         Some(format!(
-            "column {} of {} is set to a different value by {:?}; change one of them",
+            "column {} of {} is set to a different value by {}; change one of them",
             conflict.column, conflict.row, conflict.winner
         ))
     }

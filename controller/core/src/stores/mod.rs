@@ -6,6 +6,7 @@
 
 mod balanced;
 mod budget;
+mod capacity;
 mod conntrack;
 mod enclosure;
 mod reader;
@@ -34,6 +35,7 @@ use crate::model::watched::{Endpoints, Meta, Object, Protocol};
 use crate::selection::{Index, Selectable, Selection, Target, targets};
 use budget::Budgets;
 pub(crate) use budget::Verdict;
+use capacity::Capacity;
 use conntrack::Conntrack;
 use enclosure::Enclosure;
 pub use reader::StoreReader;
@@ -60,6 +62,7 @@ pub(crate) struct Stores {
     pub(crate) config: Arc<Config>,
     pub(crate) tenancy: Tenancy,
     budgets: Budgets,
+    capacity: Capacity,
     conntrack: Conntrack,
     enclosure: Enclosure,
     /// The kinds that have never been listed because that is forbidden.
@@ -106,6 +109,7 @@ impl Stores {
             config: Arc::default(),
             tenancy: Tenancy::new(),
             budgets: Budgets::new(),
+            capacity: Capacity::default(),
             conntrack: Conntrack::default(),
             enclosure: Enclosure::new(),
             unreadable: Store::new(|()| StoreKey::UnreadableKinds),

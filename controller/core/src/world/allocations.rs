@@ -15,6 +15,7 @@ use super::ip_requests::{Demand, RequestState};
 use super::probes::{self, ProbedPorts};
 use super::retries::Retries;
 use super::standby::Unconfirmed;
+use super::switch_ports::{self, UnwrittenPorts};
 use super::{ReadKey, World, admission, backups};
 use crate::ipam::{Choice, Error, Family, Ipam, Request, mac};
 use crate::model::compiled::Kind;
@@ -61,7 +62,10 @@ pub(super) struct AllocationState {
     pub(super) wanted: BTreeMap<Arc<str>, Owner>,
     /// Names of port rows in the replica.
     pub(super) rows: BTreeSet<Arc<str>>,
-    /// The rows among them that outlive a pod, so that a successor must not wait for their removal.
+    pub(super) unwritten: UnwrittenPorts,
+    /// The subnets that a port has found full since their switches last lost a port.
+    pub(super) full_switches: BTreeSet<Arc<str>>,
+    /// The rows that outlive a pod, so that a successor must not wait for their removal.
     pub(super) lasting: BTreeSet<Arc<str>>,
     /// The rows that held their subnet's gateway address at the time of the restore.
     pub(super) at_gateway: BTreeMap<Arc<str>, Allocation>,
@@ -245,6 +249,7 @@ impl World {
             self.allocations.queued.remove(&port);
             self.learn(&port, give);
             self.settle_port(&port, give);
+            switch_ports::note_unwritten(self, &port);
             probes::index(self, &port);
             self.update_orphan(&port);
             self.update_protection(&port);
@@ -466,7 +471,12 @@ impl World {
         }
         let kind: Option<Dynamic> = dynamic.then(|| (request.subnets.clone(), request.family));
         let known = kind.as_ref().and_then(|kind| self.allocations.exhausted.get(kind).cloned());
-        match known.map_or_else(|| self.ipam.allocate(request), Err) {
+        let result = match (known, switch_ports::avoid_full_switches(self, owner, request)) {
+            (Some(error), _) => Err(error),
+            (None, Some((narrowed, error))) => self.ipam.allocate(&narrowed).or(Err(error)),
+            (None, None) => self.ipam.allocate(request),
+        };
+        match result {
             Ok(_) => {
                 self.allocations.refused.remove(port);
                 self.allocations.waiting.remove(port);

@@ -51,6 +51,7 @@ mod subnet_conflicts;
 mod subnet_pinning;
 mod subnet_rivals;
 mod subnets;
+pub(crate) mod switch_ports;
 #[cfg(test)]
 mod tests;
 mod u2o;

@@ -225,6 +225,20 @@ fn core_numbers(counters: &Counters) -> Vec<(&'static str, &'static str, bool, u
             GAUGE,
             size(counters.publish_backlog),
         ),
+        ("weir_ovn_datapaths", "Switches and routers in the database", GAUGE, size(counters.datapaths)),
+        (
+            "weir_ovn_datapath_limit",
+            "Switches and routers that OVN can hold",
+            GAUGE,
+            size(counters.datapath_limit),
+        ),
+        ("weir_ovn_switch_ports", "Ports of the fullest switch", GAUGE, size(counters.switch_ports)),
+        (
+            "weir_ovn_switch_port_limit",
+            "Ports that OVN binds on one switch",
+            GAUGE,
+            size(counters.switch_port_limit),
+        ),
         ("weir_drift", "Objects whose written-once annotations differ", GAUGE, size(counters.drift)),
     ]
 }

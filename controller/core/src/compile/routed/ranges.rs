@@ -3,7 +3,7 @@
 use crds::net::{self, Family};
 use ipnet::IpNet;
 
-use super::segment::{NUMBER_BITS, host_bits};
+use super::segment::{fitting_bits, host_bits};
 use super::settings::{self, Settings};
 use crate::compile::lookup::{cluster, services};
 use crate::compile::view::View;
@@ -21,7 +21,7 @@ pub(super) fn next_segment(view: &dyn View, settings: &Settings<'_>) -> Option<V
         let piece = free.iter().find(|net| Family::of(&net.addr()) == family && host_bits(**net) >= bits)?;
         IpNet::new(piece.network(), piece.max_prefix_len() - bits).ok()
     };
-    let sizes = settings.block_bits + 1..=settings.block_bits + NUMBER_BITS;
+    let sizes = settings.block_bits + 1..=settings.block_bits + fitting_bits(view, settings.block_bits);
     sizes.rev().find_map(|bits| settings.families().map(|family| first_fit(family, bits)).collect())
 }
 

@@ -12,8 +12,13 @@ use crate::model::compiled::{Kind, ObjectRef, RowKey, Table};
 use crate::model::links::Link;
 use crate::model::watched::Meta;
 
-/// A segment has at most 256 blocks. More would bring its switch near OVN's limit of 32,767 ports.
+/// A segment has at most 256 blocks, since a change of a switch costs OVN time in proportion to its size.
 pub(super) const NUMBER_BITS: u8 = 8;
+
+/// The bits of a block's number with which OVN can bind a port for each address of a segment.
+pub(super) fn fitting_bits(view: &dyn View, block_bits: u8) -> u8 {
+    view.stores().ovn_limits().port_bits.saturating_sub(block_bits).clamp(1, NUMBER_BITS)
+}
 
 pub(super) struct Segment<'a> {
     pub(super) meta: &'a Meta,
@@ -61,6 +66,12 @@ impl<'a> Segment<'a> {
     pub(super) fn capacity(&self) -> usize {
         let host_bits = self.nets.iter().map(host_bits).min().unwrap_or_default();
         (1 << host_bits.saturating_sub(self.block_bits).min(NUMBER_BITS)) - 1
+    }
+
+    /// Whether it is larger than OVN's limit allows, and has given out as many blocks as fit.
+    pub(super) fn is_at_port_limit(&self, view: &dyn View) -> bool {
+        let fitting = (1 << fitting_bits(view, self.block_bits)) - 1;
+        self.capacity() > fitting && self.used(view) >= fitting
     }
 
     /// The number of blocks that tenants have.

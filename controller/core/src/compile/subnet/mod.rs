@@ -20,7 +20,7 @@ use crds::routed::is_segment;
 use crds::{keys, names};
 use serde_json::json;
 
-use super::{balancer, dhcp, meters, report, routed, rows};
+use super::{balancer, capacity, dhcp, meters, report, routed, rows};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef, Table};
 use crate::model::cost;
@@ -116,6 +116,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let flows = subnet.spec.acls.iter().map(|acl| cost::of_match(&acl.r#match)).sum();
     report::cost(view, &mut facts, &object, &subnet.uid, flows);
     conditions(view, &object, &subnet, &usage, outcome, &mut facts);
+    capacity::warn_of_ports(view, &object, &subnet.uid, &mut facts);
     facts
 }
 

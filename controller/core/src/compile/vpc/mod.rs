@@ -85,6 +85,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         status(view, &object, &vpc, &bfd, &outcome, &mut facts);
         found.invalid.extend(default_subnet(view, &object, &vpc));
         conditions(view, &object, &vpc, found, &mut facts);
+        super::capacity::warn_of_datapaths(view, &object, &vpc.uid, &mut facts);
     }
     facts
 }

@@ -134,6 +134,17 @@ impl UnitKey {
     }
 }
 
+impl std::fmt::Display for UnitKey {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match (self.object(), self) {
+            (Some(object), _) => object.fmt(formatter),
+            (None, Self::Shared(shared)) => shared.fmt(formatter),
+            (None, Self::Other(plural, _, name)) => write!(formatter, "{plural} {name}"),
+            (None, _) => formatter.write_str("the global options"),
+        }
+    }
+}
+
 /// The owner of a node selector.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Selecting {

@@ -1,5 +1,6 @@
 //! Keys of the units that belong to no single object.
 
+use std::fmt;
 use std::sync::Arc;
 
 use serde::Serialize;
@@ -49,6 +50,35 @@ pub(crate) enum SharedUnit {
     NodeAddresses,
     /// The policies by which virtual IPs leave through the node of the pod that holds them.
     VipEgress,
+}
+
+impl fmt::Display for SharedUnit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::LoadBalancer(balancer) => write!(f, "a load balancer of Vpc {}", balancer.vpc),
+            Self::ClusterIps(vpc) => write!(f, "the ClusterIPs of Vpc {vpc}"),
+            Self::ChassisVariables(chassis) => write!(f, "the variables of chassis {chassis}"),
+            Self::AddressSets(name) => write!(f, "the address sets {name}"),
+            Self::U2o(subnet) => write!(f, "the routes of Subnet {subnet}"),
+            Self::DenyAll => f.write_str("the SecurityGroups' default denial"),
+            Self::FloatingIps(vpc) => write!(f, "the floating IPs of Vpc {vpc}"),
+            Self::Announce(first, second) => write!(f, "the announcements between {first} and {second}"),
+            Self::LinkSubnet => f.write_str("the Subnet of the service links"),
+            Self::LinkOutside => f.write_str("the service links' way out"),
+            Self::LinkClients(namespace) => write!(f, "the clients in namespace {namespace}"),
+            Self::SharedService(namespace, name) => write!(f, "the shared Service {namespace}/{name}"),
+            Self::RoutedAccess(segment) => write!(f, "the clients and the way out of Subnet {segment}"),
+            Self::RoutedService(segment, name) => write!(f, "the shared Service {name} in Subnet {segment}"),
+            Self::RoutedDns => f.write_str("the routed tenants' DNS"),
+            Self::Revocation(subnet, direction) => {
+                write!(f, "the {direction} revocations of Subnet {subnet}")
+            }
+            Self::TenantRanges => f.write_str("the TenantNetworks' ranges"),
+            Self::EgressReplies(subnet) => write!(f, "the EgressIPs' replies in Subnet {subnet}"),
+            Self::NodeAddresses => f.write_str("the nodes' addresses"),
+            Self::VipEgress => f.write_str("the Vips' way out"),
+        }
+    }
 }
 
 /// What the VIPs of one `Load_Balancer` row have in common.

@@ -66,6 +66,8 @@ struct Planner<'a> {
     now_ms: u64,
     /// The last closure ended at a new switch or router that must wait.
     gathering: bool,
+    /// The number of switches and routers that this wave inserts.
+    new_datapaths: usize,
 }
 
 impl Commit {
@@ -94,6 +96,7 @@ impl Commit {
             detached: BTreeSet::new(),
             now_ms,
             gathering: false,
+            new_datapaths: 0,
         };
         for groups in isolated {
             for group in groups {
@@ -234,7 +237,9 @@ impl Planner<'_> {
             return;
         }
         for group in &together {
-            for item in self.commit.pending.items(group) {
+            let items = self.commit.pending.items(group);
+            self.new_datapaths += self.commit.new_datapaths(&items);
+            for item in items {
                 if let Item::Row(key) = item
                     && let Some(fact) = self.desired.row(&key)
                     && self.commit.choose(&fact).is_none()
@@ -276,7 +281,8 @@ impl Planner<'_> {
     ) -> Result<(), Vec<(Group, RowKey)>> {
         seen.insert(group.clone());
         let items = self.commit.pending.items(group);
-        if self.commit.gathers_datapath(self.now_ms, &items) {
+        let new_datapaths = self.commit.new_datapaths(&items);
+        if new_datapaths > 0 && self.commit.gathers_datapath(self.now_ms) {
             self.gathering = true;
             return Err(vec![(group.clone(), global_key())]);
         }
@@ -303,8 +309,20 @@ impl Planner<'_> {
                 return Err(lacking);
             }
         }
+
+        if new_datapaths > 0 {
+            let planned = self.new_datapaths + self.datapaths_of(together) + new_datapaths;
+            if let Some(error) = self.commit.datapath_refusal(planned) {
+                self.commit.back_off(self.now_ms, group, error);
+                return Err(Vec::new());
+            }
+        }
         together.push(group.clone());
         Ok(())
+    }
+
+    fn datapaths_of(&self, groups: &[Group]) -> usize {
+        groups.iter().map(|group| self.commit.new_datapaths(&self.commit.pending.items(group))).sum()
     }
 
     fn waits_for_balancers(&mut self, items: &[Item]) -> bool {

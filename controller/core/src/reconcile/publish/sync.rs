@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use crds::keys::NEAR_OVN_LIMIT;
+
 use super::expectations::{effective, still_expected};
 use super::plan::{self, Observed, Plan};
 use super::writes::first_write;
@@ -144,7 +146,9 @@ impl Publish {
             }
             None => {}
         }
-        plan::plan(object.kind, seen, fields.into_iter(), now)
+
+        let ended = ended_limit_warning(seen, &fields);
+        plan::plan(object.kind, seen, fields.into_iter().chain(&ended), now)
     }
 
     /// The `Error` condition of a kubeovn.io object: true while its rows cannot be written.
@@ -159,11 +163,30 @@ impl Publish {
         if let Some(error) = self.failing.get(&unit) {
             return Some(condition(true, error));
         }
-        let conditions = seen?.content.get("status")?.get("conditions")?.as_array()?;
-        let stale = conditions.iter().any(|c| {
-            let is = |key: &str, value: &str| c.get(key).is_some_and(|v| v == value);
-            is("type", "Error") && is("status", "True") && is("reason", COMMIT_FAILED)
-        });
+        let stale = is_true(seen?, "Error", COMMIT_FAILED);
         stale.then(|| condition(false, "all rows are in the database"))
     }
+}
+
+/// The condition [`NEAR_OVN_LIMIT`] as false, if the object has it and no unit states it any more.
+fn ended_limit_warning(seen: Option<&Observed>, fields: &[&Fields]) -> Option<Fields> {
+    let states =
+        |fields: &&Fields| matches!(fields, Fields::Condition { r#type, .. } if &**r#type == NEAR_OVN_LIMIT);
+    (is_true(seen?, NEAR_OVN_LIMIT, NEAR_OVN_LIMIT) && !fields.iter().any(states)).then(|| {
+        Fields::Condition {
+            r#type: NEAR_OVN_LIMIT.into(),
+            status: false,
+            reason: "EnoughRoom".into(),
+            message: "".into(),
+        }
+    })
+}
+
+/// Whether an object has a true condition of this type and reason.
+fn is_true(seen: &Observed, kind: &str, reason: &str) -> bool {
+    let conditions = seen.content["status"]["conditions"].as_array();
+    conditions
+        .into_iter()
+        .flatten()
+        .any(|it| it["type"] == kind && it["status"] == "True" && it["reason"] == reason)
 }

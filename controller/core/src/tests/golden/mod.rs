@@ -8,6 +8,7 @@ mod adoption;
 mod attachments;
 mod audit;
 mod availability;
+mod capacity;
 mod captures;
 mod collisions;
 mod database;

@@ -333,3 +333,27 @@ fn open_connections_pass_only_to_the_present_and_former_pods_of_shared_services(
     bench.pass(60_000);
     assert_eq!(open(&bench), [green].into());
 }
+
+#[rstest]
+#[case::small_from_the_start(true)]
+#[case::larger_from_before(false)]
+fn with_vxlan_no_segment_gives_out_more_addresses_than_it_can_have_ports(#[case] is_vxlan_first: bool) {
+    let mut bench = with_class();
+    let use_vxlan = |bench: &mut Bench| crate::tests::golden::capacity::set_max_tunid(bench, 4095);
+    if is_vxlan_first {
+        use_vxlan(&mut bench);
+    }
+    make_routed(&mut bench, "10.176.0.0/14");
+    change(&mut bench, &class(), json!({ "routed": { "blockSize": 256 } }));
+    start_dns(&mut bench);
+    use_vxlan(&mut bench);
+
+    let mut per_segment = std::collections::BTreeMap::<String, usize>::new();
+    for name in (0..16).map(|number| format!("t{number}")) {
+        add_tenant(&mut bench, &name);
+        bench.pass(10_000);
+        let block = &blocks(&bench, &name)[0];
+        *per_segment.entry(crds::routed::segment_of(&block.name).unwrap().to_owned()).or_default() += 1;
+    }
+    assert_eq!(per_segment.into_values().max(), Some(7));
+}
