@@ -7,6 +7,7 @@ mod admission;
 mod adoption;
 mod attachments;
 mod bgp;
+mod capacity;
 mod certificates;
 mod chaining;
 mod churn;

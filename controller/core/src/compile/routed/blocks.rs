@@ -41,9 +41,8 @@ pub(in crate::compile) fn is_foreign(view: &dyn View, namespace: &Arc<str>, allo
 
 /// Asks for a free block. If another namespace gets it first, the unit is compiled again.
 pub(super) fn claim(view: &dyn View, settings: &Settings<'_>, namespace: &Meta, facts: &mut Facts) {
-    let segments: Vec<_> = Segment::all(view)
-        .filter(|it| it.is_served && settings.covers(it) && !it.is_at_port_limit(view))
-        .collect();
+    let segments: Vec<_> =
+        Segment::all(view).filter(|it| it.is_served && settings.covers(it) && !it.is_crowded(view)).collect();
 
     // Namespaces that arrive together start at different blocks.
     let start = usize::from_str_radix(&digest(&namespace.name)[..4], 16).unwrap_or_default();

@@ -37,7 +37,7 @@ pub(in crate::compile) fn compile(view: &dyn View, class: &TenantNetworkClass, f
     }
 
     report::readable(view, &[Kind::IpPool])?;
-    let has_room = |it: &Segment<'_>| it.used(view) < it.capacity() && !it.is_at_port_limit(view);
+    let has_room = |it: &Segment<'_>| it.used(view) < it.capacity() && !it.is_crowded(view);
     match segments.iter().find(|it| settings.covers(it) && has_room(it)) {
         Some(open) => report::subnet(view, open.name())?,
         None => return add_segment(view, &settings, &record, facts),

@@ -68,10 +68,11 @@ impl<'a> Segment<'a> {
         (1 << host_bits.saturating_sub(self.block_bits).min(NUMBER_BITS)) - 1
     }
 
-    /// Whether it is larger than OVN's limit allows, and has given out as many blocks as fit.
-    pub(super) fn is_at_port_limit(&self, view: &dyn View) -> bool {
-        let fitting = (1 << fitting_bits(view, self.block_bits)) - 1;
-        self.capacity() > fitting && self.used(view) >= fitting
+    /// Whether it takes no more tenants, because it has more addresses than OVN has ports for, and few ports are left.
+    /// Such a segment dates from before the tunnels became VXLAN, or from release 0.4.
+    pub(super) fn is_crowded(&self, view: &dyn View) -> bool {
+        self.capacity() >= 1 << fitting_bits(view, self.block_bits)
+            && view.stores().is_near_port_limit(self.name())
     }
 
     /// The number of blocks that tenants have.

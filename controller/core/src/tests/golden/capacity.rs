@@ -14,9 +14,9 @@ pub(super) fn set_max_tunid(bench: &mut Bench, limit: usize) {
     bench.settle();
 }
 
-/// Adds ports that are not Weir's to the default subnet's switch, until it has this many.
-fn fill(bench: &mut Bench, total: usize) {
-    let switch = bench.row("Logical_Switch", "ovn-default").unwrap();
+/// Adds ports that are not Weir's to a switch, until it has this many.
+pub(super) fn fill(bench: &mut Bench, switch: &str, total: usize) {
+    let switch = bench.row("Logical_Switch", switch).unwrap();
     let mut ports: Vec<_> = switch.get("ports").unwrap().set_uuids().collect();
 
     let mut operations = Vec::new();
@@ -41,10 +41,10 @@ fn a_switch_warns_and_then_takes_no_more_ports_than_vxlan_can_number() {
     let mut bench = two_nodes();
     let default = subnet("ovn-default");
     set_max_tunid(&mut bench, 4095);
-    fill(&mut bench, 1842);
+    fill(&mut bench, "ovn-default", 1842);
     assert_eq!(status(&bench, &default, "NearOvnLimit").trim(), "");
 
-    fill(&mut bench, 2041);
+    fill(&mut bench, "ovn-default", 2041);
     assert!(status(&bench, &default, "NearOvnLimit").starts_with("True"));
     assert_warning(&bench, &default, "at most 2047 ports on a switch with VXLAN");
 
@@ -73,7 +73,7 @@ fn a_full_subnet_passes_a_pod_on_to_the_next() {
     let both = json!({ "spec": { "namespaces": ["web"] } });
     bench.api.edit(&subnet("ovn-default"), both);
     add(&mut bench, &subnet("second"), json!({ "cidrBlock": "10.50.0.0/24", "namespaces": ["web"] }));
-    fill(&mut bench, 2042);
+    fill(&mut bench, "ovn-default", 2042);
 
     for (name, expected) in [("a", "ovn-default"), ("b", "second")] {
         bench.add_pod(name, "n-1");

@@ -8,6 +8,7 @@ use super::super::super::edit;
 use super::super::backups::{Saved, confirmed};
 use super::links::service;
 use super::*;
+use crate::tests::golden::capacity::{fill, set_max_tunid};
 
 /// It has three blocks of eight addresses.
 const RANGE: &str = "10.176.0.0/27";
@@ -334,26 +335,40 @@ fn open_connections_pass_only_to_the_present_and_former_pods_of_shared_services(
     assert_eq!(open(&bench), [green].into());
 }
 
-#[rstest]
-#[case::small_from_the_start(true)]
-#[case::larger_from_before(false)]
-fn with_vxlan_no_segment_gives_out_more_addresses_than_it_can_have_ports(#[case] is_vxlan_first: bool) {
-    let mut bench = with_class();
-    let use_vxlan = |bench: &mut Bench| crate::tests::golden::capacity::set_max_tunid(bench, 4095);
-    if is_vxlan_first {
-        use_vxlan(&mut bench);
-    }
-    make_routed(&mut bench, "10.176.0.0/14");
-    change(&mut bench, &class(), json!({ "routed": { "blockSize": 256 } }));
-    start_dns(&mut bench);
-    use_vxlan(&mut bench);
+/// Gives the class blocks of the default size.
+fn with_large_blocks(bench: &mut Bench) {
+    make_routed(bench, "10.176.0.0/14");
+    change(bench, &class(), json!({ "routed": { "blockSize": 256 } }));
+    start_dns(bench);
+}
 
-    let mut per_segment = std::collections::BTreeMap::<String, usize>::new();
-    for name in (0..16).map(|number| format!("t{number}")) {
-        add_tenant(&mut bench, &name);
-        bench.pass(10_000);
-        let block = &blocks(&bench, &name)[0];
-        *per_segment.entry(crds::routed::segment_of(&block.name).unwrap().to_owned()).or_default() += 1;
-    }
-    assert_eq!(per_segment.into_values().max(), Some(7));
+/// Adds a tenant, and returns the segment of its block.
+fn segment_of_new(bench: &mut Bench, tenant: &str) -> String {
+    add_tenant(bench, tenant);
+    bench.pass(10_000);
+    crds::routed::segment_of(&blocks(bench, tenant)[0].name).unwrap().to_owned()
+}
+
+#[test]
+fn with_vxlan_a_segment_has_no_more_addresses_than_ports() {
+    let mut bench = with_class();
+    set_max_tunid(&mut bench, 4095);
+    with_large_blocks(&mut bench);
+
+    let mut segments: Vec<_> =
+        (0..16).map(|number| segment_of_new(&mut bench, &format!("t{number}"))).collect();
+    segments.sort();
+    assert_eq!(segments.chunk_by(PartialEq::eq).map(<[_]>::len).max(), Some(7));
+}
+
+#[test]
+fn a_larger_segment_takes_tenants_until_its_ports_run_low() {
+    let mut bench = with_class();
+    with_large_blocks(&mut bench);
+    set_max_tunid(&mut bench, 4095);
+
+    let large = segment_of_new(&mut bench, "first");
+    assert!((0..8).all(|number| segment_of_new(&mut bench, &format!("t{number}")) == large));
+    fill(&mut bench, &large, 1900);
+    assert_ne!(segment_of_new(&mut bench, "last"), large);
 }
