@@ -91,8 +91,10 @@ fn routed_class(stage: &Exposed<'_>) -> Result<()> {
     const NODE_PORT: u16 = 30_701;
     let cluster = stage.cluster;
     routed::with_class(cluster, || {
-        let [web] = routed::start(cluster, [["team-a", "guarded", "n1"]])?;
-        Host::pod(cluster, &web)?.serving(&[PORT])?;
+        let server = routed::pod_spec("n1", &format!("exec nc -ll -p {PORT} -e echo guarded"));
+        routed::create(cluster, "Pod", "team-a", "guarded", server)?;
+        example::ready_pod(&cluster.lab, "team-a", "guarded")?;
+
         let mut spec = routed::service_spec("guarded", PORT);
         spec["type"] = "NodePort".into();
         (0..2).for_each(|index| spec["ports"][index]["nodePort"] = NODE_PORT.into());
