@@ -91,7 +91,7 @@ fn routed_class(stage: &Exposed<'_>) -> Result<()> {
     const NODE_PORT: u16 = 30_701;
     let cluster = stage.cluster;
     routed::with_class(cluster, || {
-        let server = routed::pod_spec("n1", &format!("exec nc -ll -p {PORT} -e echo guarded"));
+        let server = routed::pod_spec("n1", &format!("exec nc -ll -p {PORT} -e echo -n guarded"));
         routed::create(cluster, "Pod", "team-a", "guarded", server)?;
         example::ready_pod(&cluster.lab, "team-a", "guarded")?;
 
