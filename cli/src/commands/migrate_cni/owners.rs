@@ -35,6 +35,11 @@ impl Owner {
 
     /// The number of pods that it wants, unless its kind does not tell. Pods of a Job end by themselves.
     pub(super) fn desired(&self, cluster: &Cluster) -> Result<Option<usize>> {
+        // A pod's author chooses the reference, and kubectl would take a kind with a leading dash for a flag.
+        if !self.kind.chars().all(|letter| letter.is_ascii_alphanumeric()) {
+            return Ok(None);
+        }
+
         let resource = match self.api_version.split_once('/') {
             Some((group, version)) => format!("{}.{version}.{group}", self.kind),
             None => self.kind.clone(),
@@ -70,5 +75,25 @@ impl Owner {
 impl std::fmt::Display for Owner {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(formatter, "{} {}/{}", self.kind, self.namespace, self.name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_kind_that_looks_like_a_flag_does_not_reach_kubectl() {
+        let cluster = Cluster::new("false".into(), "kube-system".into());
+        let owner = |kind: &str| Owner {
+            api_version: "v1".into(),
+            kind: kind.into(),
+            namespace: "shop".into(),
+            name: "web".into(),
+            uid: "1".into(),
+        };
+
+        assert_eq!(owner("--cache-dir=x").desired(&cluster).unwrap(), None);
+        assert!(owner("ReplicationController").desired(&cluster).is_err(), "kubectl was not asked");
     }
 }
