@@ -71,7 +71,9 @@ image: ## Build the image with buildah or docker (IMAGE, PLATFORM, OVN); see doc
 	  --build-arg UPDATED=$$today $(if $(OVN),--build-arg OVN_UPDATED=$$today) $(call build_args,$(IMAGE_ARGS)) $(IMAGE_FLAGS) .
 
 image-dpdk: image ## Build the variant for DPDK nodes, as IMAGE-dpdk; see docs/tasks/dpdk.md
-	$(BUILD_IMAGE) --file deploy/dpdk.Dockerfile --tag $(IMAGE)-dpdk --build-arg WEIR_IMAGE=$(IMAGE) $(IMAGE_FLAGS) deploy/scripts
+	files=$$($(if $(HAS_DEBIAN_MIRROR),scripts/ovn.sh '',true)) && \
+	  $(BUILD_IMAGE) --file deploy/dpdk.Dockerfile --tag $(IMAGE)-dpdk --build-arg WEIR_IMAGE=$(IMAGE) $${files:+--build-context "ovn-files=$$files"} \
+	  $(call build_args,WEIR_DEBIAN_MIRROR WEIR_DEBIAN_SNAPSHOT) $(IMAGE_FLAGS) .
 
 release: image ## Write the image, the chart, the static CLI, SBOMs and checksums to RELEASE_DIR
 	@scripts/release.sh $(VERSION) $(RELEASE_DIR) $(IMAGE) $(CONTAINER_TOOL)
@@ -83,7 +85,7 @@ kind-down: ## Delete that cluster
 	@scripts/kind.sh down
 
 lab: $(LAB) ## Start a two-node cluster with Weir and check it
-	@$(LAB) demo --nodes 2 --set tenantNetworks.enabled=true
+	@$(LAB) demo --nodes 2 --tenant-checks
 
 lab-down: $(LAB) ## Stop that cluster
 	@$(LAB) down

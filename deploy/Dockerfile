@@ -17,6 +17,8 @@ FROM ${BASE_IMAGE} AS ovn
 # The setting of scripts/ovn.sh. The default is the pinned OVN.
 ARG OVN=
 ARG OVN_SKIP_PATCHES=
+# `stable` keeps Debian's Open vSwitch beside an OVN that comes without one. Labs do that if the pinned files cannot be had.
+ARG OVS=pinned
 # A new value repeats the download.
 ARG OVN_UPDATED=
 ARG WEIR_DEBIAN_MIRROR=
@@ -28,7 +30,11 @@ RUN set -eu; \
     mkdir /out; \
     folder=/in; \
     if [ -f /in/pinned.txt ]; then folder=$(bash /weir/scripts/ovn.sh "$OVN"); fi; \
-    if [ -n "$folder" ]; then bash /weir/deploy/ovn/packages.sh "$folder" /out; fi
+    if [ -n "$folder" ]; then bash /weir/deploy/ovn/packages.sh "$folder" /out; fi; \
+    if [ "$OVS" = pinned ] && ! ls /out | grep -q '^openvswitch_'; then \
+        pinned=$(bash /weir/scripts/ovn.sh ""); \
+        bash /weir/deploy/ovn/switch-package.sh "$pinned" /out; \
+    fi
 
 # Labs keep these between builds.
 FROM scratch AS ovn-packages
@@ -91,6 +97,20 @@ RUN set -eu; \
 # Labs add their own programs to this stage.
 FROM debian-packages AS without-programs
 
+# Replaces the stable suite's OVN and Open vSwitch. OVN=stable replaces only the latter.
+COPY --from=ovn /out/ /tmp/ovn/
+RUN set -eu; \
+    if ls /tmp/ovn | grep -q '^ovn'; then dpkg --purge ovn-central ovn-host ovn-ic ovn-ic-db ovn-common; fi; \
+    if [ -n "$(ls /tmp/ovn)" ]; then \
+        DEBIAN_FRONTEND=noninteractive apt-get install -y --purge --no-install-recommends /tmp/ovn/*.deb; \
+    fi; \
+    rm -rf /tmp/ovn /var/lib/ovn/*; \
+    mkdir -p /etc/ovn /run/ovn /var/lib/ovn; \
+    ovs-vswitchd --version; \
+    /usr/share/openvswitch/scripts/ovs-monitor-ipsec --help > /dev/null; \
+    ovn-controller --version; \
+    ovn-northd --version
+
 # - The IPsec monitor lets strongSwan choose its address by routing, but OVN sends from each tunnel's local_ip.
 # - The AppArmor profiles of a host's own strongSwan attach by resolved path, also in a privileged container, and permit
 #   neither Weir's configuration nor its socket.
@@ -103,18 +123,6 @@ RUN set -eu; \
         mv "/usr/lib/ipsec/$program" /usr/libexec/weir/; \
         ln -s "/usr/libexec/weir/$program" /usr/lib/ipsec/; \
     done
-
-# Replaces the stable suite's OVN, and keeps its Open vSwitch. There are no packages with OVN=stable.
-COPY --from=ovn /out/ /tmp/ovn/
-RUN set -eu; \
-    if [ -n "$(ls /tmp/ovn)" ]; then \
-        dpkg --purge ovn-central ovn-host ovn-ic ovn-ic-db ovn-common; \
-        dpkg --install /tmp/ovn/*.deb; \
-    fi; \
-    rm -rf /tmp/ovn /var/lib/ovn/*; \
-    mkdir -p /etc/ovn /run/ovn /var/lib/ovn; \
-    ovn-controller --version; \
-    ovn-northd --version
 
 COPY deploy/scripts/ /kube-ovn/
 

@@ -16,6 +16,12 @@ pub fn is_rolling_upgrade(old: &str, new: &str) -> bool {
     old < new && (to == from || to == next_lts || (from == lts && to < next_lts))
 }
 
+/// Whether this Open vSwitch is safe with meters. Before 3.5.2, ovs-vswitchd loops forever if it must execute a list of
+/// actions itself, as for an ARP or ICMP reply, and nested actions follow a meter there.
+pub fn meters_any_packet(ovs_version: &str) -> bool {
+    parse(ovs_version).is_some_and(|version| version >= [3, 5, 2])
+}
+
 #[cfg(test)]
 mod tests {
     #[test]

@@ -25,7 +25,8 @@ async fn an_ovsdb_server_answers() {
     let server = Server::northbound().unwrap();
     let daemon = Daemon::at(server.control_socket());
     let version = daemon.version().await.unwrap();
-    assert!(version.starts_with("ovsdb-server (Open vSwitch) 3."), "{version}");
+    let number = version.strip_prefix("ovsdb-server (Open vSwitch) ").unwrap_or_default();
+    assert!(number.starts_with(['3', '4']), "{version}");
     let commands = daemon.commands().await.unwrap();
     for command in ["version", "memory/show", "ovsdb-server/compact"] {
         assert!(commands.iter().any(|c| c == command), "{command} in {commands:?}");

@@ -133,6 +133,11 @@ impl View {
         (number("next_cfg"), number("cur_cfg"))
     }
 
+    /// The release of ovs-vswitchd.
+    pub fn version(&self) -> Option<&str> {
+        self.root()?.get("ovs_version")?.single()?.as_str()
+    }
+
     /// A key of `Open_vSwitch:external_ids`.
     pub fn root_external_id(&self, key: &str) -> Option<&str> {
         self.root()?.map_get("external_ids", key).filter(|value| !value.is_empty())

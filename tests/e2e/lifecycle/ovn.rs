@@ -102,6 +102,7 @@ pub(crate) fn upgrade_to(next: &Ovn, install_old: impl FnOnce(&Cluster) -> Resul
             helm(cluster, "upgrade", "--force-conflicts --set image.tag=next,hooks.wait=true").map(say)
         })?;
 
+        e2e::databases::assert_closed(cluster)?;
         let after = versions(cluster)?;
         ensure!(before.0 < after.0 && before.1 != after.1, "before: {before:?}, after: {after:?}");
         start_pod(cluster, &kept, "after", "n3").map(drop)

@@ -100,12 +100,10 @@ impl Buildah {
 
     /// Builds a stage of `deploy/Dockerfile` that needs no programs, with the OVN in a folder or else the stable suite's.
     pub(crate) fn build_dockerfile(&self, options: &[&str], ovn: Option<&Path>) -> Result<()> {
-        let context = tempfile::tempdir()?;
-        let mut copy = command("cp", ["-r", "--parents", "deploy/scripts", "deploy/ovn", "scripts/ovn.sh"]);
-        check(copy.arg(context.path()).current_dir(workspace_folder()))?;
-
+        let context = build_context()?;
         let mut build = self.command(["bud", "--build-arg=PROGRAMS=prebuilt"]);
         build.args(BUILD_FLAGS).args(options).arg(ovn_argument(ovn));
+        build.args(ovn.is_none().then_some("--build-arg=OVS=stable"));
         check(build.arg("--file").arg(workspace_folder().join("deploy/Dockerfile")).arg(context.path()))
     }
 
@@ -127,6 +125,14 @@ impl Buildah {
     pub(crate) fn save(&self, name: &str, archive: &Path) -> Result<()> {
         check(&mut self.command(["push", name, &format!("docker-archive:{}:{name}", archive.display())]))
     }
+}
+
+/// The part of the repository that the Dockerfiles need besides programs.
+pub(crate) fn build_context() -> Result<tempfile::TempDir> {
+    let context = tempfile::tempdir()?;
+    let mut copy = command("cp", ["-r", "--parents", "deploy/scripts", "deploy/ovn", "scripts/ovn.sh"]);
+    check(copy.arg(context.path()).current_dir(workspace_folder()))?;
+    Ok(context)
 }
 
 /// The argument that gives `deploy/Dockerfile` the OVN in a folder, or else the stable suite's.

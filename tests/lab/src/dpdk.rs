@@ -2,9 +2,10 @@
 
 use anyhow::Result;
 
-use crate::buildah::{BUILD_FLAGS, Buildah};
+use crate::buildah::{BUILD_FLAGS, Buildah, build_context, ovn_argument};
 use crate::cache::Key;
 use crate::images::{self, Binaries};
+use crate::ovn::Ovn;
 use crate::progress::step;
 use crate::run::check;
 use crate::state::Lab;
@@ -24,9 +25,11 @@ pub fn import(lab: &Lab) -> Result<()> {
         step("build the DPDK variant of Weir's image", || {
             let name = format!("{}-dpdk", images::WEIR);
             let base = format!("--build-arg=WEIR_IMAGE=docker-archive:{}", weir.display());
+            let pinned = ovn_argument(Some(Ovn::fetch("")?.folder()));
+            let context = build_context()?;
             let buildah = Buildah::open(cache, "buildah")?;
-            let mut bud = buildah.command(["bud", "--layers", &base, "--tag", &name]);
-            check(bud.args(BUILD_FLAGS).arg("--file").arg(&dockerfile).arg(deploy.join("scripts")))?;
+            let mut bud = buildah.command(["bud", "--layers", &base, &pinned, "--tag", &name]);
+            check(bud.args(BUILD_FLAGS).arg("--file").arg(&dockerfile).arg(context.path()))?;
             buildah.save(&name, draft)
         })
     })?;

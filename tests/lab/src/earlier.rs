@@ -10,7 +10,7 @@ use crate::cache::{Cache, remove};
 use crate::images::{self, Binaries};
 use crate::install::{self, Options, RELEASE};
 use crate::kernel::Datapath;
-use crate::ovn::Ovn;
+use crate::ovn::{Ovn, Part};
 use crate::plan::Family;
 use crate::progress::step;
 use crate::run::{capture, check, command};
@@ -109,12 +109,14 @@ fn build(cache: &Cache, commit: &str, ovn: Option<&Ovn>) -> Result<Release> {
             check(command("cp", ["-r"]).arg(chart).arg(draft))?;
         }
 
+        let packages = ovn.filter(|_| chooses_ovn).map(|ovn| ovn.part(cache, Part::Ovn)).transpose()?;
         step(&format!("build the image of {commit}"), || {
             let buildah = Buildah::with_debian(cache)?;
             let mut bud =
                 buildah.command(["bud", "--layers", "--build-arg=PROGRAMS=prebuilt", "--tag", &image]);
+            // Earlier releases have Debian's Open vSwitch.
             if chooses_ovn {
-                bud.arg(ovn_argument(ovn.map(|ovn| ovn.packages(cache)).transpose()?.as_deref()));
+                bud.arg(ovn_argument(packages.as_ref().map(tempfile::TempDir::path)));
             }
             check(bud.args(BUILD_FLAGS).arg("--file").arg(deploy.join("Dockerfile")).arg(&context))?;
 

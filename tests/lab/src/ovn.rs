@@ -1,4 +1,4 @@
-//! The OVN that replaces that of Debian's stable suite, in the image and in the tools root.
+//! The OVN and Open vSwitch that replace those of Debian's stable suite, in the image and in the tools root.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -24,6 +24,12 @@ const STABLE_TRACE: &str = "usr/bin/ovn-trace.stable";
 pub struct Ovn {
     folder: PathBuf,
     key: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Part {
+    Switch,
+    Ovn,
 }
 
 fn script(setting: &str) -> Result<Command> {
@@ -63,7 +69,7 @@ impl Ovn {
         }
     }
 
-    fn pinned_if_available() -> Result<Option<Self>> {
+    pub(crate) fn pinned_if_available() -> Result<Option<Self>> {
         let result = output(&mut script("")?)?;
         let errors = String::from_utf8_lossy(&result.stderr);
         if result.status.code() == Some(UNAVAILABLE) {
@@ -99,6 +105,19 @@ impl Ovn {
                 buildah.build_dockerfile(&options, Some(&self.folder))
             })
         })
+    }
+
+    /// A folder with either its package of Open vSwitch, or all the others.
+    pub(crate) fn part(&self, cache: &Cache, part: Part) -> Result<tempfile::TempDir> {
+        let folder = tempfile::tempdir()?;
+        for package in std::fs::read_dir(self.packages(cache)?)? {
+            let package = package?;
+            let is_switch = package.file_name().to_string_lossy().starts_with("openvswitch_");
+            if is_switch == (part == Part::Switch) {
+                std::fs::copy(package.path(), folder.path().join(package.file_name()))?;
+            }
+        }
+        Ok(folder)
     }
 
     /// A copy of the tools root with its packages.

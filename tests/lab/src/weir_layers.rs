@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 
 use crate::buildah::Buildah;
 use crate::cache::{Cache, Key};
-use crate::ovn::Ovn;
+use crate::ovn::{Ovn, Part};
 use crate::progress::{at_once, step};
 use crate::run::{check, command};
 use crate::{debian, oci, workspace_folder};
@@ -18,18 +18,23 @@ const NAME: &str = "localhost/weir-base:lab";
 /// The archive of the image without its programs, with this OVN or else the stable suite's.
 pub(crate) fn without_programs(cache: &Cache, ovn: Option<&Ovn>) -> Result<PathBuf> {
     let deploy = workspace_folder().join("deploy");
+    // The stable suite's OVN runs with the pinned Open vSwitch.
+    let pinned = if ovn.is_none() { Ovn::pinned_if_available()? } else { None };
     let key = Key::default()
         .text("debian", debian::SUITE)
         .text("ovn", ovn.map_or("", Ovn::key))
+        .text("switch", pinned.as_ref().map_or("", Ovn::key))
         .file("Dockerfile", &deploy.join("Dockerfile"))?
         .folder("scripts", &deploy.join("scripts"))?;
 
     let archive = cache.get(KIND, &format!("{}.tar", key.finish()), |draft| {
         let packages = ovn.map(|ovn| ovn.packages(cache)).transpose()?;
+        let switch = pinned.as_ref().map(|pinned| pinned.part(cache, Part::Switch)).transpose()?;
+        let packages = packages.as_deref().or(switch.as_ref().map(tempfile::TempDir::path));
         step("install the packages of Weir's image", || {
             let buildah = Buildah::with_debian(cache)?;
             let options = ["--layers", "--target=without-programs", "--tag", NAME];
-            buildah.build_dockerfile(&options, packages.as_deref())?;
+            buildah.build_dockerfile(&options, packages)?;
             buildah.save(NAME, draft)?;
             let _ = buildah.prune();
             Ok(())

@@ -117,7 +117,7 @@ fn getting_started_names_the_rust_version() {
 #[test]
 fn an_ovn_folder_needs_every_package_that_it_replaces() {
     let dockerfile = read("deploy/Dockerfile");
-    let purged = dockerfile.lines().find_map(|line| line.trim().strip_prefix("dpkg --purge ")).unwrap();
+    let purged = dockerfile.split_once("dpkg --purge ").unwrap().1;
     let packages = Vec::from_iter(purged.split(';').next().unwrap().split(' '));
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("ovn-folder");
     let file = |package: &str| folder.join(format!("{package}_1_all.deb"));

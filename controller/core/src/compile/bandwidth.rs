@@ -8,6 +8,7 @@ use crds::spec::Bandwidth;
 use ovsdb::{Atom, Value};
 
 use super::rows;
+use super::view::View;
 use crate::model::compiled::{Facts, RowKey, Table};
 use crate::model::projected::Allocation;
 
@@ -22,25 +23,26 @@ pub(crate) fn key(switch: &str, direction: &str, priority: i64, matching: &str) 
 }
 
 /// Limits all that a VPC's router exchanges with the network.
-pub(super) fn of_router(router: &str, switch: &str, limits: &Bandwidth, facts: &mut Facts) {
+pub(super) fn of_router(view: &dyn View, router: &str, switch: &str, limits: &Bandwidth, facts: &mut Facts) {
     let port = names::switch_port(switch, router);
     // ARP and the network's multicast do not count.
     let egress = format!("inport == {port:?} && ip");
     let ingress = format!("outport == {port:?} && ip && !eth.mcast");
-    limit(switch, ("from-lport", ROUTER_PRIORITY), &egress, limits.egress, facts);
-    limit(switch, ("to-lport", ROUTER_PRIORITY), &ingress, limits.ingress, facts);
+    limit(view, switch, ("from-lport", ROUTER_PRIORITY), &egress, limits.egress, facts);
+    limit(view, switch, ("to-lport", ROUTER_PRIORITY), &ingress, limits.ingress, facts);
 }
 
 /// Limits the addresses of an OvnEip together.
-pub(super) fn of_addresses(eip: &Allocation, limits: &Bandwidth, facts: &mut Facts) {
+pub(super) fn of_addresses(view: &dyn View, eip: &Allocation, limits: &Bandwidth, facts: &mut Facts) {
     let any = |side: &str| {
         Vec::from_iter(eip.ips().map(|ip| format!("{}.{side} == {ip}", rows::ip_field(&ip)))).join(" || ")
     };
-    limit(&eip.subnet, ("to-lport", ADDRESS_PRIORITY), &any("src"), limits.egress, facts);
-    limit(&eip.subnet, ("from-lport", ADDRESS_PRIORITY), &any("dst"), limits.ingress, facts);
+    limit(view, &eip.subnet, ("to-lport", ADDRESS_PRIORITY), &any("src"), limits.egress, facts);
+    limit(view, &eip.subnet, ("from-lport", ADDRESS_PRIORITY), &any("dst"), limits.ingress, facts);
 }
 
 fn limit(
+    view: &dyn View,
     switch: &str,
     (direction, priority): (&str, i64),
     matching: &str,
@@ -55,9 +57,10 @@ fn limit(
         .whole("bandwidth", Value::Map(bandwidth.into_iter().collect()))
         .add(facts);
 
-    // The datapath cannot rewrite an ICMP type, so ovs-vswitchd executes the actions for a router's answers itself.
-    // Release 3.5.0 then loops forever if nested actions follow a meter. A row without an effect exempts ICMP.
-    row(switch, (direction, priority + 1), &format!("({matching}) && icmp")).add(facts);
+    // During an upgrade, a ping of the router could hang a node that is still to come. A row without an effect exempts ICMP.
+    if view.stores().has_old_switch() {
+        row(switch, (direction, priority + 1), &format!("({matching}) && icmp")).add(facts);
+    }
 }
 
 /// A QoS row of a switch, still without an effect.

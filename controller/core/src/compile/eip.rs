@@ -84,7 +84,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         let (spec, v4, v6) = (&stored.spec, text(allocation.v4), text(allocation.v6));
         report::fill_spec(&mut facts, &**stored, [("v4Ip", &spec.v4_ip, v4), ("v6Ip", &spec.v6_ip, v6)]);
         if usable(view, &allocation.subnet) {
-            super::bandwidth::of_addresses(allocation, &spec.added.bandwidth, &mut facts);
+            super::bandwidth::of_addresses(view, allocation, &spec.added.bandwidth, &mut facts);
         }
     }
     fields(&object, &eip, allocation, wanted, &mut facts);

@@ -54,6 +54,7 @@ pub(crate) enum StoreKey {
     /// The pods of a namespace on a node, rounded up.
     PodsOnNode(Arc<str>, Arc<str>),
     SmallestConntrackTable,
+    AnyOldSwitch,
     OvnLimits,
     NearPortLimit(Arc<str>),
     NearDatapathLimit,

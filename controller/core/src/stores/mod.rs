@@ -9,6 +9,7 @@ mod budget;
 mod capacity;
 mod conntrack;
 mod enclosure;
+mod old_switches;
 mod reader;
 mod relation;
 mod sizes;
@@ -38,6 +39,7 @@ pub(crate) use budget::Verdict;
 use capacity::Capacity;
 use conntrack::Conntrack;
 use enclosure::Enclosure;
+use old_switches::OldSwitches;
 pub use reader::StoreReader;
 pub(crate) use relation::Relation;
 use store::Store;
@@ -64,6 +66,7 @@ pub(crate) struct Stores {
     budgets: Budgets,
     capacity: Capacity,
     conntrack: Conntrack,
+    old_switches: OldSwitches,
     enclosure: Enclosure,
     /// The kinds that have never been listed because that is forbidden.
     unreadable: Store<(), Kind, Kind>,
@@ -111,6 +114,7 @@ impl Stores {
             budgets: Budgets::new(),
             capacity: Capacity::default(),
             conntrack: Conntrack::default(),
+            old_switches: OldSwitches::default(),
             enclosure: Enclosure::new(),
             unreadable: Store::new(|()| StoreKey::UnreadableKinds),
             endpoints_listed: Store::new(|()| StoreKey::EndpointsListed),
@@ -143,6 +147,7 @@ impl Stores {
         self.note_enclosure(old, new, same);
         self.note_backends(old, new);
         self.note_conntrack(old, new);
+        self.note_switch(old, new);
         let warning = new.and_then(|new| annotations::ineffective(new.kind(), meta));
         self.annotation_warnings.set(object.reference(), (), warning.map(|text| (meta.uid.clone(), text)));
         match object {
@@ -396,6 +401,7 @@ impl Stores {
         fresh.settle_budgets();
         self.budgets.verify(&fresh.budgets, found);
         self.conntrack.verify(&fresh.conntrack, found);
+        found.same(|| "nodes with an old Open vSwitch".into(), &self.old_switches, &fresh.old_switches);
         self.tenancy.verify(&fresh.tenancy, found);
         self.enclosure.verify(&fresh.enclosure, found);
         found.same(|| "host ports".into(), &self.host_ports, &fresh.host_ports);

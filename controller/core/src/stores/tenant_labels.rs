@@ -37,7 +37,7 @@ impl<'a> StoreReader<'a> {
         if !self.isolation().admission_policies {
             return Some(format!(
                 "the restricted namespace {namespace} needs Weir's admission policies; \
-                 use Kubernetes 1.30 or newer, and upgrade the chart without admissionPolicy.enabled=false"
+                 use Kubernetes 1.30 or newer, and upgrade the chart"
             ));
         }
 

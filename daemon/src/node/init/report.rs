@@ -38,6 +38,10 @@ impl Initialiser {
                 "delete that Node if it is gone; otherwise delete system-id.conf and conf.db on this node and reboot it",
             ));
         }
+
+        if let Some(version) = view.version() {
+            self.annotate(node, keys::OVS_VERSION, version).await?;
+        }
         self.annotate(node, keys::CHASSIS, id).await
     }
 

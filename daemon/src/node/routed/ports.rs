@@ -8,7 +8,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
+use crds::ovn_release::meters_any_packet;
 use tokio::time::{Instant, sleep_until};
 
 use super::rejections::Rejections;
@@ -25,10 +26,6 @@ const COOKIE: u64 = 0x7765_6972 << 32;
 /// Above those of ovn-controller and of `shared_meters`.
 const FIRST_METER: u32 = 60_000;
 
-/// A group that recirculates the packet, and so ends the datapath's list of actions. ovs-vswitchd 3.5.0 loops forever
-/// if it must execute a list itself, as for an ARP reply, and that list has a clone after a meter.
-const RECIRCULATE: u32 = 0x7765_6972;
-
 /// The ICMPv6 types of multicast listeners and router discovery. A VM would follow a neighbor's advertisement.
 const DROPPED: [u8; 6] = [130, 131, 132, 133, 134, 143];
 
@@ -36,18 +33,12 @@ const DROPPED: [u8; 6] = [130, 131, 132, 133, 134, 143];
 struct Limit {
     packets_per_second: u64,
     matches: &'static [&'static str],
-    /// OVN's flows begin with conntrack, which recirculates too.
-    is_tracked: bool,
 }
 
 const LIMITS: [Limit; 3] = [
-    Limit { packets_per_second: 500, matches: &["arp"], is_tracked: false },
-    Limit {
-        packets_per_second: 250,
-        matches: &["icmp6,icmpv6_type=135", "icmp6,icmpv6_type=136"],
-        is_tracked: false,
-    },
-    Limit { packets_per_second: 2000, matches: &["udp,udp_dst=53", "udp6,udp_dst=53"], is_tracked: true },
+    Limit { packets_per_second: 500, matches: &["arp"] },
+    Limit { packets_per_second: 250, matches: &["icmp6,icmpv6_type=135", "icmp6,icmpv6_type=136"] },
+    Limit { packets_per_second: 2000, matches: &["udp,udp_dst=53", "udp6,udp_dst=53"] },
 ];
 
 /// The OpenFlow ports of each namespace.
@@ -70,7 +61,9 @@ pub(super) async fn keep(context: &NodeContext, folder: &Path) {
         let ports = ports(context);
 
         if is_known && (ports != written || due.is_some_and(|due| due <= Instant::now())) {
-            let outcome = write(folder, &ports).await.and(rejections.check(folder, &ports).await);
+            let version = context.ovs.view().version().map(str::to_owned);
+            let outcome =
+                write(folder, &ports, version.as_deref()).await.and(rejections.check(folder, &ports).await);
             let matters = !ports.is_empty() || !written.is_empty() || failures > 0;
             failures = if outcome.is_err() && matters { failures + 1 } else { 0 };
             if let (Err(error), PATIENCE) = (outcome, failures) {
@@ -118,7 +111,7 @@ pub(super) fn checksum(value: &impl Hash) -> u64 {
     hasher.finish() >> 32
 }
 
-async fn write(folder: &Path, ports: &Ports) -> Result<()> {
+async fn write(folder: &Path, ports: &Ports, ovs_version: Option<&str>) -> Result<()> {
     let cookie = format!("cookie={:#x}", COOKIE | checksum(ports));
     let mut flows = flows(ports);
 
@@ -130,19 +123,15 @@ async fn write(folder: &Path, ports: &Ports) -> Result<()> {
         return Ok(());
     }
 
-    let outcome = add_meters(folder, ports.len()).await;
+    let outcome = match ovs_version.filter(|version| !ports.is_empty() && !meters_any_packet(version)) {
+        Some(version) => {
+            Err(anyhow!("Open vSwitch {version} can hang on metered packets; run `weir upgrade`"))
+        }
+        None => add_meters(folder, ports.len()).await,
+    };
     if outcome.is_err() {
         // The drops need no meter. The limits are tried again with the next check.
         flows.retain(|flow| flow.ends_with("actions=drop"));
-    }
-
-    if !flows.is_empty()
-        && !ofctl(folder, "dump-groups", &RECIRCULATE.to_string(), None).await?.contains("group_id=")
-    {
-        let group = format!(
-            "group_id={RECIRCULATE},type=select,selection_method=dp_hash,bucket=actions=resubmit(,0)"
-        );
-        ofctl(folder, "add-group", &group, None).await?;
     }
 
     let added = flows.iter().map(|flow| format!("add table=0,priority=60000,{cookie},{flow}\n"));
@@ -168,9 +157,7 @@ fn flows(ports: &Ports) -> Vec<String> {
 
             // reg14 marks a packet as counted. OVN's first flow overwrites it with the logical port.
             for (meter, limit) in (first_meter..).zip(&LIMITS) {
-                let next =
-                    if limit.is_tracked { "resubmit(,0)".into() } else { format!("group:{RECIRCULATE}") };
-                let actions = format!("meter:{meter},set_field:1->reg14,{next}");
+                let actions = format!("meter:{meter},set_field:1->reg14,resubmit(,0)");
                 flows.extend(
                     limit.matches.iter().map(|it| format!("in_port={port},reg14=0,{it},actions={actions}")),
                 );

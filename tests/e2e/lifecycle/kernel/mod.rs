@@ -8,6 +8,7 @@ mod evpn;
 mod ipsec;
 mod ipvs;
 mod kubeadm;
+mod meters;
 mod pings;
 mod traffic;
 mod wireguard;

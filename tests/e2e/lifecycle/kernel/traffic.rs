@@ -1,4 +1,4 @@
-//! Routed tenants, edits under open connections, the probe proxy, and packets of any size.
+//! Routed tenants, edits under open connections, the probe proxy, packets of any size, and meters.
 //!
 //! With `WEIR_E2E_LAB`, it uses that lab. `WEIR_CHECK` selects the checks whose names contain it.
 
@@ -54,11 +54,13 @@ fn probe_proxy(cluster: &Cluster) -> Result<()> {
 #[test]
 fn revoked_access_ends_and_allowed_traffic_survives() -> Result<()> {
     type Check = fn(&Cluster) -> Result<()>;
-    let checks: [(&str, Check); 4] = [
+    let checks: [(&str, Check); 6] = [
         ("routed tenants", e2e::routed::each_grant_opens_only_its_own_paths),
         ("open connections", open_connections),
         ("the probe proxy", probe_proxy),
         ("packets of any size", e2e::full_size::every_path_carries_packets_of_any_size),
+        ("meters under a ping flood", super::meters::a_ping_flood_obeys_a_routers_limit),
+        ("many meters", super::meters::many_survive_a_restart),
     ];
 
     let selected = std::env::var("WEIR_CHECK").unwrap_or_default();

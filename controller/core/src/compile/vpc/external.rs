@@ -70,7 +70,7 @@ pub(super) fn rows(view: &dyn View, router: &Arc<str>, vpc: &VpcView, facts: &mu
         let mut guard = Facts::default();
         super::uplink::guard(view, router, &vpc.spec, name, &mut guard);
         if let Some((_, fields)) = service_link::settings::of(view, router) {
-            bandwidth::of_router(router, name, &fields.external_bandwidth, &mut guard);
+            bandwidth::of_router(view, router, name, &fields.external_bandwidth, &mut guard);
         }
         match connect(view, router, vpc, name, &hosts, facts) {
             Ok(problem) => {

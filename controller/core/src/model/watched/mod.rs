@@ -77,6 +77,7 @@ impl Meta {
             keys::LOAD_BALANCER_PROBES,
             keys::LOAD_BALANCER_SUBNETS,
             keys::MAC_ADDRESS,
+            keys::OVS_VERSION,
             keys::PORT_NAME,
             keys::PROTECTED_IPS,
             keys::ROUTED,

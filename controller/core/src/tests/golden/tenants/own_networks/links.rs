@@ -311,7 +311,23 @@ fn limits_follow_the_class_and_the_eip() {
     assert_eq!(qos_rate(&bench, "from-lport", 2000), Some(10_000), "the class's egress");
     assert_eq!(qos_rate(&bench, "to-lport", 2000), Some(20_000), "the class's ingress");
     assert_eq!(qos_rate(&bench, "to-lport", 1000), Some(5000), "the EIP's egress");
-    assert_eq!(qos_rate(&bench, "to-lport", 1001), None, "ICMP is exempt");
+    assert_eq!(
+        qos_rate(&bench, "to-lport", 1001),
+        None,
+        "ICMP is exempt while a node may have an old Open vSwitch"
+    );
+
+    let report = |bench: &mut Bench, version: &str| {
+        for node in bench.api.names(Kind::Node) {
+            bench
+                .api
+                .edit(&node, json!({ "metadata": { "annotations": { crds::keys::OVS_VERSION: version } } }));
+        }
+        bench.settle();
+        columns(bench, "QoS", &["direction", "priority"])
+    };
+    assert_eq!(report(&mut bench, "3.5.0").len(), 6);
+    assert_eq!(report(&mut bench, "4.0.0"), ["from-lport 2000", "to-lport 1000", "to-lport 2000"]);
     assert_quiet(&mut bench);
     change(&mut bench, &class(), json!({ "externalBandwidth": null }));
     change(&mut bench, &eip, json!({ "bandwidth": null }));
