@@ -25,7 +25,7 @@ use crate::compile::service_link::shared_ports::{self, Coverage};
 use crate::compile::view::View;
 use crate::compile::{audit, domain_names, meters, peer_sets, policy_gaps, service_link};
 use crate::model::block_list::{BlockList, SET_SIZE};
-use crate::model::compiled::{EntryFact, Facts, Kind, ObjectRef, RowKey, Table};
+use crate::model::compiled::{EntryFact, EventFact, Facts, Gate, Kind, ObjectRef, RowKey, Table};
 use crate::model::isolation::{OVER_BUDGET, RESTRICTED};
 use crate::model::projected::SharedUnit;
 use crate::model::selector::{PodSelector, sets_in, without_domains};
@@ -75,7 +75,7 @@ pub(in crate::compile) fn compile(view: &dyn View, namespace: &Arc<str>, name: &
     let excess = view.stores().excess("policy", namespace, verdict.flows).unwrap_or_default();
     let Some(group) = own_group(view, &object) else {
         let message = format!("{excess}, so this policy isolates its pods and allows nothing");
-        rows::warning(&mut facts, &object, &spec.uid, OVER_BUDGET, &message);
+        warn_of_budget(&mut facts, &object, spec, &message);
         return facts;
     };
     rows::root(Table::PortGroup, &group.key).ids(&[("np", &format!("{namespace}/{name}"))]).add(&mut facts);
@@ -94,9 +94,21 @@ pub(in crate::compile) fn compile(view: &dyn View, namespace: &Arc<str>, name: &
     }
     if let Some(rules) = summary(&refused) {
         let message = format!("{excess}, so these rules allow nothing new: {rules}");
-        rows::warning(&mut facts, &object, &spec.uid, OVER_BUDGET, &message);
+        warn_of_budget(&mut facts, &object, spec, &message);
     }
     facts
+}
+
+/// The warning waits for the policy's writes, since one that is under way may still put it in force.
+fn warn_of_budget(facts: &mut Facts, policy: &ObjectRef, spec: &PolicySpec, message: &str) {
+    facts.events.push(EventFact {
+        object: policy.clone(),
+        uid: Some(spec.uid.clone()),
+        warning: true,
+        reason: OVER_BUDGET.into(),
+        message: message.into(),
+        gate: Gate::Committed,
+    });
 }
 
 /// The directions that a policy isolates.

@@ -157,6 +157,29 @@ fn policies_beyond_a_namespaces_budget_add_no_rows_and_affect_no_other() {
 }
 
 #[test]
+fn a_policy_whose_first_write_is_under_way_is_not_reported_as_refused() {
+    for steps in 1..12 {
+        let mut bench = with_pod(budgets(700, 700));
+        restrict_in_default_subnet(&mut bench);
+        for port in 80..85 {
+            let spec = json!({ "spec": ingress(&[from_pods(port)]) });
+            bench.api.create(&policy(&format!("p{port}")), spec).unwrap();
+            (0..steps).take_while(|_| bench.step()).for_each(drop);
+        }
+        bench.settle();
+
+        for port in 80..85 {
+            let is_in_force = has_acl(&bench, "a.web", &format!("tcp.dst == {port}"));
+            assert_ne!(
+                bench.warned(&policy(&format!("p{port}")), &[]),
+                is_in_force,
+                "{steps} steps, p{port}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_trusted_namespace_over_its_budget_gets_a_warning_and_all_its_rules() {
     let mut bench = with_pod(Isolation::default());
     bench.verify_every = 1000;
