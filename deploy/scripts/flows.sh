@@ -61,13 +61,14 @@ restore_flows() {
     drop_wait_before_clear
     [ -d "$saved" ] || return 0
     if await_bridge && load_tables "$saved"; then
+        release_datapath
         set_wait_before_clear
         say "restored $(wc -l < "$saved/flows") flows of br-int"
     else
+        release_datapath
         say "the flows of br-int could not be restored: pods wait for ovn-controller"
     fi
     rm -rf "$saved"
-    release_datapath
 }
 
 # Keeps ovn-controller from replacing the restored flows with a partial set. An operator's own value is kept;
@@ -88,7 +89,7 @@ await_bridge() {
     deadline=$(($(date +%s) + 30))
     until ofctl probe br-int 2> /dev/null; do
         [ -z "$stopping" ] && [ "$(date +%s)" -lt "$deadline" ] || return
-        sleep 0.1
+        sleep 0.02
     done
 }
 
@@ -97,10 +98,9 @@ load_tables() {
     for option in $(awk '$1 ~ /^0x/ { print "{class=" $1 ",type=" $2 ",len=" $3 "}->" $4 }' "$1/tlv-map"); do
         ofctl add-tlv-map br-int "$option" || return
     done
-    # A meter is printed with a line for each of its bands.
-    for meter in $(sed '/^OFPST_/d' "$1/meters" | tr -s ' \n' , | sed 's/,meter=/ meter=/g; s/bands=,/bands=/g'); do
-        ofctl add-meter br-int "$meter" || return
-    done
+    # A meter is printed with a line for each of its bands. ovs-ofctl adds only one, so several run at a time.
+    sed '/^OFPST_/d' "$1/meters" | tr -s ' \n' , | sed 's/,meter=/ meter=/g; s/bands=,/bands=/g' |
+        xargs -r -n 1 -P 8 ovs-ofctl --timeout=30 --protocols=OpenFlow15 --no-names add-meter br-int || return
     sed '/^OFPST_/d' "$1/groups" | ofctl --bundle add-groups br-int - || return
     ofctl --timeout=60 --bundle add-flows br-int "$1/flows"
 }

@@ -63,7 +63,6 @@ set_up() {
         external_ids:ovn-enable-flow-based-tunnels="${FLOW_BASED_TUNNELS:-false}" \
         external_ids:ovn-bridge=br-int \
         external_ids:ovn-bridge-datapath-type="$datapath"
-    set_remote
     case ${HW_OFFLOAD:-} in
     '') ;;
     true | false) $vsctl set Open_vSwitch . other_config:hw-offload="$HW_OFFLOAD" ;;
@@ -168,6 +167,7 @@ run ovs-vswitchd ovs-vswitchd "unix:$ovs_rundir/db.sock" \
     -vconsole:info -vsyslog:off -vfile:off
 restore_flows
 release_neighbours
+set_remote
 set --
 if [ "${OVN_NODE_CERTIFICATES:-}" = true ]; then
     set -- --private-key="$ovn_rundir/chassis.pem" --certificate="$ovn_rundir/chassis.pem" --ca-cert="$ovn_rundir/chassis-ca.pem"

@@ -97,11 +97,11 @@ await() {
     tries=0
     until ovsdb-client --timeout=5 list-dbs "unix:$1" > /dev/null 2>&1; do
         tries=$((tries + 1))
-        if [ -n "$stopping" ] || [ "$tries" -gt 600 ]; then
+        if [ -n "$stopping" ] || [ "$tries" -gt 3000 ]; then
             say "no database server answers on $1"
             exit 1
         fi
-        sleep 0.1
+        sleep 0.02
     done
 }
 
