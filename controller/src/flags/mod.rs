@@ -41,7 +41,7 @@ pub fn command() -> Command {
              OVN_NB_ADDR, OVN_NB_SERVICE_HOST, OVN_NB_SERVICE_PORT, OVN_SB_ADDR, \
              OVN_SB_SERVICE_HOST, OVN_SB_SERVICE_PORT, ENABLE_SSL, WEIR_TLS_DIRECTORY, \
              KUBERNETES_SERVICE_HOST, KUBERNETES_SERVICE_PORT, WEIR_LOG, WEIR_LOG_FORMAT, \
-             WEIR_DIAGNOSTICS_SOCKET, WEIR_FLOWS, WEIR_IMAGE_PULL_SECRETS, WEIR_WEBHOOK_PORT, WEIR_WEBHOOK_ORDERING.\n\nDiagnostics: `curl localhost:10660/metrics`, `weir status`.",
+             WEIR_DIAGNOSTICS_SOCKET, WEIR_FLOWS, WEIR_IMAGE_PULL_SECRETS, WEIR_WEBHOOK_PORT.\n\nDiagnostics: `curl localhost:10660/metrics`, `weir status`.",
         )
         .args_override_self(true)
         .mut_args(|arg| match FLAGS.iter().find(|flag| arg.get_id() == flag.name) {

@@ -10,7 +10,6 @@ use super::settings::{SettingError, invalid};
 
 const WEBHOOK_PORT: &str = "WEIR_WEBHOOK_PORT";
 const WEBHOOK_ROUTE: &str = "WEIR_WEBHOOK_ROUTE";
-const WEBHOOK_ORDERING: &str = "WEIR_WEBHOOK_ORDERING";
 
 /// The controller's further settings.
 #[derive(Clone, Debug, Default)]
@@ -29,8 +28,6 @@ pub struct Options {
 pub(crate) struct Webhook {
     pub(crate) ip: IpAddr,
     pub(crate) port: u16,
-    /// Whether objects must be applied in order. `None` keeps what the cluster has.
-    pub(crate) strict: Option<bool>,
     /// Whether the route through a Service is tried before the direct one.
     pub(crate) via_service: bool,
 }
@@ -38,18 +35,6 @@ pub(crate) struct Webhook {
 impl Webhook {
     /// `None` if the webhook is off.
     pub(crate) fn read(env: impl Fn(&str) -> Option<String>) -> Result<Option<Self>, SettingError> {
-        let strict = match &*env(WEBHOOK_ORDERING).unwrap_or_default().to_lowercase() {
-            "" => None,
-            "strict" => Some(true),
-            "any" => Some(false),
-            other => {
-                return Err(invalid(
-                    "--webhook-ordering",
-                    format!("`{other}` is unknown"),
-                    "use any or strict",
-                ));
-            }
-        };
         let via_service = match &*env(WEBHOOK_ROUTE).unwrap_or_default().to_lowercase() {
             "" | "direct" => false,
             "service" => true,
@@ -69,7 +54,7 @@ impl Webhook {
         let ip = ip.ok_or_else(|| {
             invalid("POD_IP", "the webhook needs an address".to_owned(), "set it from status.podIP")
         })?;
-        Ok(Some(Self { ip, port, strict, via_service }))
+        Ok(Some(Self { ip, port, via_service }))
     }
 }
 
@@ -86,7 +71,6 @@ impl Flags {
             super::config::PREVIOUS_POD_CIDRS => &values.previous_pod_cidrs,
             WEBHOOK_ROUTE => &values.webhook_route,
             WEBHOOK_PORT => &values.webhook_port,
-            WEBHOOK_ORDERING => &values.webhook_ordering,
             "WEIR_TLS_DIRECTORY" => &values.tls_directory,
             "WEIR_LOG" => &values.log_filter,
             _ => return None,
@@ -132,12 +116,11 @@ mod tests {
         let env = |name: &str| variables.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
         let read = |line: &str| {
             let options = Flags::parse_from(line.split(' ')).unwrap().options(env).ok()?;
-            Some((options.core.flows, options.core.mtu?, options.webhook?.port, options.webhook?.strict))
+            Some((options.core.flows, options.core.mtu?, options.webhook?.port))
         };
-        assert_eq!(read("x"), Some((true, 1400, 1, None)));
+        assert_eq!(read("x"), Some((true, 1400, 1)));
         let line = "x --enable-flow-records=false --overlay-mtu=1300 --webhook-port=2 --webhook-ordering=Any";
-        assert_eq!(read(line), Some((false, 1300, 2, Some(false))));
-        assert_eq!(read("x --webhook-ordering=loose"), None);
+        assert_eq!(read(line), Some((false, 1300, 2)));
         assert_eq!(read("x --webhook-route=tunnel"), None);
     }
 }

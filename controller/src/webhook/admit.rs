@@ -1,14 +1,13 @@
 //! Answers admission requests, and divides the controller's time and memory between their namespaces.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Json;
 use axum::body::{Body, HttpBody, to_bytes};
 use axum::extract::State;
 use axum::http::StatusCode;
-use controller_core::pipeline::{Core, Review};
+use controller_core::pipeline::Review;
 use kube::core::DynamicObject;
 use kube::core::admission::{AdmissionRequest, AdmissionResponse, AdmissionReview};
 use secure::Slots;
@@ -36,7 +35,6 @@ const REVIEWS_PER_NAMESPACE: usize = 8;
 pub(super) struct Reviewer {
     api: Api,
     pipeline: Questions,
-    strict: Arc<AtomicBool>,
     large: Semaphore,
     reviews: Slots,
 }
@@ -94,14 +92,8 @@ fn unchecked(uid: String, why: &str) -> AdmissionResponse {
 }
 
 impl Reviewer {
-    pub(super) fn new(api: Api, pipeline: Questions, strict: Arc<AtomicBool>) -> Self {
-        Self {
-            api,
-            pipeline,
-            strict,
-            large: Semaphore::new(1),
-            reviews: Slots::per_client(REVIEWS_PER_NAMESPACE),
-        }
+    pub(super) fn new(api: Api, pipeline: Questions) -> Self {
+        Self { api, pipeline, large: Semaphore::new(1), reviews: Slots::per_client(REVIEWS_PER_NAMESPACE) }
     }
 
     /// `None` if the body is not an admission request.
@@ -132,11 +124,9 @@ impl Reviewer {
     }
 
     async fn decide(&self, request: &Request, subject: Subject) -> Option<Review> {
-        let strict = self.strict.load(Ordering::Relaxed) && !request.is_plan();
-        let check = if strict { Core::review_in_order } else { Core::review_in_any_order };
         let ask = || {
             let (old, new) = subject.clone();
-            self.pipeline.ask(move |core| check(core, old.as_ref(), new.as_ref()))
+            self.pipeline.ask(move |core| core.review_in_any_order(old.as_ref(), new.as_ref()))
         };
         let mut review = ask().await?;
         for pause in PAUSES_MS {
@@ -172,8 +162,7 @@ mod tests {
     async fn a_flood_takes_only_its_share_of_the_event_loop() {
         let config = kube::Config::new("http://127.0.0.1:1".parse().unwrap());
         let (sender, questions) = tokio::sync::mpsc::channel(256);
-        let reviewer =
-            Arc::new(Reviewer::new(Api::connect(&config).unwrap(), Questions(sender), Arc::default()));
+        let reviewer = Arc::new(Reviewer::new(Api::connect(&config).unwrap(), Questions(sender)));
         let send =
             |namespace, padding| tokio::spawn(admit(State(reviewer.clone()), request(namespace, padding)));
         let oversized = send("noisy", MAX_NAMESPACED_BODY).await.unwrap().unwrap().0.response.unwrap();

@@ -18,7 +18,6 @@ mod route;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use axum::Router;
@@ -49,7 +48,7 @@ async fn find(api: &Api, path: &str) -> Result<Value, ApiError> {
 }
 
 pub(crate) async fn start(
-    Webhook { ip, port, strict: configured, via_service }: Webhook,
+    Webhook { ip, port, via_service }: Webhook,
     api: &Api,
     namespace: &str,
     leader: LeaderGuard,
@@ -67,8 +66,7 @@ pub(crate) async fn start(
     let names = Route::ALL.map(|route| listener.server_name(route));
     let (tls, certificate) = secure::pinned_server_config(&names).map_err(failed)?;
 
-    let strict = Arc::new(AtomicBool::new(true));
-    let reviewer = Reviewer::new(api.clone(), questions, strict.clone());
+    let reviewer = Reviewer::new(api.clone(), questions);
     let probe = Arc::new(Probe::new(api.clone(), leader.clone(), address));
     let mut routes = Router::new();
     for route in Route::ALL {
@@ -88,8 +86,6 @@ pub(crate) async fn start(
         probe: probe.clone(),
         certificate,
         prefers_service: via_service,
-        configured,
-        strict,
     };
     tokio::spawn(stop.run_until_cancelled_owned(registration.keep(leader)));
     Ok(probe)

@@ -5,7 +5,6 @@
 //! only its probe, by one route after the other, and adds the other webhooks once that has arrived.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use k8s_openapi::ByteString;
@@ -19,8 +18,6 @@ use super::{NAME, TIMEOUT};
 use crate::kube::client::{Api, ApiError};
 use crate::kube::leader_election::LeaderGuard;
 
-/// The annotation of the configurations that records `--webhook-ordering`.
-const ORDERING: &str = "weir.kubeovn.io/ordering";
 /// How often a leader checks that it is still registered, or tries the routes again.
 const CHECK: Duration = Duration::from_secs(30);
 /// How long a route is tried. The API server and kube-proxy learn of it by their watches.
@@ -37,21 +34,12 @@ pub(super) struct Registration {
     pub(super) certificate: String,
     /// Whether `--webhook-route` asks to try the Service first.
     pub(super) prefers_service: bool,
-    /// Whether `--webhook-ordering` asks for a strict order.
-    pub(super) configured: Option<bool>,
-    /// The choice in effect.
-    pub(super) strict: Arc<AtomicBool>,
 }
 
 /// The webhooks of both configurations.
 struct Webhooks {
     validating: Vec<Value>,
     mutating: Vec<Value>,
-}
-
-/// A configuration without the annotation comes from a release that knew only the strict order.
-fn was_strict(stored: &Value) -> bool {
-    !stored.is_null() && stored["metadata"]["annotations"][ORDERING] != "any"
 }
 
 fn path(kind: &str) -> String {
@@ -149,21 +137,17 @@ impl Registration {
     }
 
     async fn write(&self, webhooks: Webhooks, owners: &Value) -> Result<(), ApiError> {
-        let mut chosen = self.configured;
         for (kind, webhooks) in [(VALIDATING, webhooks.validating), (MUTATING, webhooks.mutating)] {
             let path = path(kind);
             let stored = super::find(&self.api, &path).await?;
-            let strict = *chosen.get_or_insert(was_strict(&stored));
-            self.strict.store(strict, Ordering::Relaxed);
             if are_registered(&webhooks, &stored) && stored["metadata"]["ownerReferences"] == *owners {
                 continue;
             }
 
-            let annotations = json!({ ORDERING: if strict { "strict" } else { "any" } });
             let body = json!({
                 "apiVersion": "admissionregistration.k8s.io/v1",
                 "kind": kind,
-                "metadata": { "name": NAME, "annotations": annotations, "ownerReferences": owners },
+                "metadata": { "name": NAME, "ownerReferences": owners },
                 "webhooks": webhooks,
             });
             self.api.apply(&path, &body, TIMEOUT).await?;

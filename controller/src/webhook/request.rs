@@ -15,9 +15,7 @@ pub(super) type Subject = (Option<Decoded>, Option<Decoded>);
 /// Where workloads have their pod template.
 const TEMPLATES: [&str; 2] = ["/spec/template", "/spec/jobTemplate/spec/template"];
 
-/// The field manager of `weir plan -f`, which previews a whole manifest by itself.
-const PLAN: &str = "weir-plan";
-/// Its field manager for an object whose namespace does not exist yet, and which it therefore sends in another.
+/// The field manager of `weir plan -f` for an object whose namespace does not exist yet, and which it therefore sends in another.
 const PLAN_ELSEWHERE: &str = "weir-plan-elsewhere";
 
 pub(super) struct Request(pub(super) AdmissionRequest<DynamicObject>);
@@ -26,10 +24,6 @@ impl Request {
     pub(super) fn new_pod(&self) -> Option<&Value> {
         let object = self.0.object.as_ref()?;
         (self.0.kind.kind == "Pod" && self.0.operation == Operation::Create).then_some(&object.data)
-    }
-
-    pub(super) fn is_plan(&self) -> bool {
-        self.is_dry_run_by(PLAN)
     }
 
     fn is_dry_run_by(&self, manager: &str) -> bool {

@@ -179,7 +179,7 @@ fn it_finds_a_route_and_is_registered_only_while_one_works(cluster: &Cluster) ->
     expect_status(cluster, "ok", "the API server reaches")?;
     eventually("the webhook to refuse", || refusal(cluster, "apply", &overlapping))?;
 
-    let via_service = Values::set(cluster, &["webhook.route=service"])?;
+    let via_service = Values::set(cluster, &["controller.extraArgs={--webhook-route=service}"])?;
     expect_status(cluster, "ok", "through a Service")?;
     eventually("the webhook to refuse", || refusal(cluster, "apply", &overlapping))?;
     let urls = registered(cluster, "clientConfig.url")?;

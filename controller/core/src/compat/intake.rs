@@ -66,10 +66,10 @@ impl Decoder {
 }
 
 impl Core {
-    /// Like [`Self::review_in_order`], for the released form of objects.
+    /// Like [`Self::review_in_any_order`], for the released form of objects.
     pub fn review(&self, old: Option<&Object>, new: Option<&Object>) -> Review {
         let [old, new] = [old, new].map(|object| object.cloned().map(Decoded::from));
-        self.review_in_order(old.as_ref(), new.as_ref())
+        self.review_in_any_order(old.as_ref(), new.as_ref())
     }
 
     /// Like [`Self::update`], for the released form of an input.

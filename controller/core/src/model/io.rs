@@ -65,8 +65,6 @@ pub struct Config {
     pub enable_ecmp: bool,
     /// `--keep-vm-ip`: a VM's ports are named after the VM and outlive its pods.
     pub keep_vm_ip: bool,
-    /// `--enable-live-migration-optimize`.
-    pub live_migration: bool,
     /// `--ls-dnat-mod-dl-dst`, `--ls-ct-skip-dst-lport-ips`.
     pub ls_dnat_mod_dl_dst: bool,
     pub ls_ct_skip_dst_lport_ips: bool,

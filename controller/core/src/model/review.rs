@@ -7,10 +7,8 @@ use super::compiled::{Kind, ObjectRef};
 /// What a problem means for the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Severity {
-    /// It may be stored.
+    /// It may be stored. Another object of the same manifest may resolve it.
     Warning,
-    /// Another object of the same manifest may resolve it, so it is refused only if the order is strict.
-    OutOfOrder,
     /// It is refused.
     Refusal,
 }

@@ -16,18 +16,6 @@ use crate::model::watched::Object;
 use crate::reconcile::engine::look;
 use crate::world::review;
 
-/// The kinds that a strict order refuses for a reference to a missing object, as in Kube-OVN. Others wait for it.
-const NEED_REFERENCES: [Kind; 8] = [
-    Kind::VpcNatGateway,
-    Kind::IptablesEip,
-    Kind::IptablesFipRule,
-    Kind::IptablesDnatRule,
-    Kind::IptablesSnatRule,
-    Kind::OvnFip,
-    Kind::OvnDnatRule,
-    Kind::OvnSnatRule,
-];
-
 /// The answer to an admission request.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
@@ -72,17 +60,9 @@ fn ineffective(object: &Object) -> Vec<String> {
 impl Core {
     /// Reviews a creation, an update or a deletion. Problems that the old object has too are left out, and everything
     /// passes until the controller has loaded.
-    pub fn review_in_order(&self, old: Option<&Decoded>, new: Option<&Decoded>) -> Review {
-        self.review_from(Severity::OutOfOrder, old, new)
-    }
-
-    /// Like [`Self::review_in_order`], but only warns about a missing reference and about deleting an object that is in use.
+    ///
+    /// A missing reference and the deletion of an object in use get only warnings, since a manifest can have any order.
     pub fn review_in_any_order(&self, old: Option<&Decoded>, new: Option<&Decoded>) -> Review {
-        self.review_from(Severity::Refusal, old, new)
-    }
-
-    /// `refused` is the lowest severity that is refused.
-    fn review_from(&self, refused: Severity, old: Option<&Decoded>, new: Option<&Decoded>) -> Review {
         let [old, new] = [old, new].map(|object| object.map(|object| &object.0));
         let mut review = Review::default();
         let findings = match (old, new) {
@@ -103,7 +83,8 @@ impl Core {
         };
         for Finding { message, severity, missing } in findings {
             review.missing.extend(missing.map(|missing| (message.clone(), missing)));
-            if severity < refused { &mut review.warnings } else { &mut review.refusals }.push(message);
+            if severity == Severity::Warning { &mut review.warnings } else { &mut review.refusals }
+                .push(message);
         }
         review.refusals.dedup();
         review.warnings.dedup();
@@ -149,13 +130,12 @@ impl Core {
                 "Pending" | "LoadBalancerNotAnnounced" => continue,
                 "LoadBalancerNotAllocated" if self.awaits_pools(&reference, cause) => continue,
                 "Conflict" | "QuotaExceeded" if replaces => continue,
-                "InvalidSpec" if matches!(cause, Some(Cause::Inherited(_))) => Severity::OutOfOrder,
-                "NotAllowed" if awaits_class => Severity::OutOfOrder,
-                "Conflict" if has_derived_vpc(object) => Severity::OutOfOrder,
+                "InvalidSpec" if matches!(cause, Some(Cause::Inherited(_))) => Severity::Warning,
+                "NotAllowed" if awaits_class => Severity::Warning,
+                "Conflict" if has_derived_vpc(object) => Severity::Warning,
                 "InvalidSpec" | "Conflict" | "NotAllowed" | "QuotaExceeded" => Severity::Refusal,
                 // The schema refuses these too, except in a new object on Kubernetes 1.29.
                 "UnknownField" if stored.is_none() => Severity::Refusal,
-                "NotFound" if NEED_REFERENCES.contains(&object.kind()) => Severity::OutOfOrder,
                 _ => Severity::Warning,
             };
             found.insert(severity.of(message).because(cause.and_then(Cause::missing)));

@@ -209,9 +209,6 @@ impl World {
 
     /// The placement of the ports during a migration. With one pod left, they need no restriction.
     fn placement(&self, machine: &Name, living: &[Arc<str>]) -> Placement {
-        if !self.config.live_migration {
-            return Placement::Free;
-        }
         let pods = self.vms.pods.get(machine).into_iter().flatten();
         let pods: Vec<&Arc<Pod>> =
             pods.filter_map(|name| Some(&self.stored_pod(&machine.0, name)?.object)).collect();

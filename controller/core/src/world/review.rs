@@ -13,7 +13,7 @@ use crate::model::compiled::Kind;
 use crate::model::links::Link;
 use crate::model::projected::{PodView, nat_port};
 use crate::model::reasons::ADDRESS_REPLACED;
-use crate::model::review::Severity::{OutOfOrder, Refusal, Warning};
+use crate::model::review::Severity::{Refusal, Warning};
 use crate::model::review::{Finding, Missing};
 use crate::model::settings::PoolSettings;
 use crate::model::validate::accepted::STAYS_IN_EFFECT;
@@ -24,7 +24,7 @@ fn finding(error: &Error) -> Finding {
         Error::Exhausted { .. } | Error::PoolExhausted { .. } | Error::ListExhausted { .. } => {
             Warning.of(error)
         }
-        Error::Blocked(_) | Error::NoSubnet(_) | Error::NoPool { .. } => OutOfOrder.of(error),
+        Error::Blocked(_) | Error::NoSubnet(_) | Error::NoPool { .. } => Warning.of(error),
         _ => Refusal.of(error),
     }
 }
@@ -90,9 +90,8 @@ fn pool_objections(world: &World, pool: &IpPool) -> Vec<Finding> {
     let mut others = world.pools.in_ipam.get(&subnet).cloned().unwrap_or_default();
     others.remove(name);
     let severity = match world.subnet_views.get(&subnet) {
-        None => Warning,
-        Some(view) if view.invalid.is_some() => OutOfOrder,
-        Some(_) => Refusal,
+        Some(view) if view.invalid.is_none() => Refusal,
+        _ => Warning,
     };
     let rejected = world.check_pool(&subnet, pool, &others).err();
     let rejected = rejected.map(|problem| {
@@ -146,7 +145,7 @@ fn pod_objections(world: &World, pod: &Pod) -> Vec<Finding> {
             RequestState::Refuse(error) => {
                 let vip = pod.meta.annotations.get(keys::VIP).map(|name| name.trim());
                 found.push(match vip.filter(|name| error == vips::missing(name)) {
-                    Some(name) => OutOfOrder.of(error).because(Some(Missing::object(Kind::Vip, name))),
+                    Some(name) => Warning.of(error).because(Some(Missing::object(Kind::Vip, name))),
                     None => finding(&error).because(missing::pool(world, &error)),
                 });
                 continue;
@@ -157,12 +156,9 @@ fn pod_objections(world: &World, pod: &Pod) -> Vec<Finding> {
             found.push(Warning.of(replacement.message));
             continue;
         }
-        let waits = demand.request.subnets.first() == Some(&world.config.default_ls)
-            && world.namespace_subnets(namespace).contains(&world.config.default_ls)
-            && world.stores().awaits_own_network(namespace).is_some();
         match world.admit(&owner, demand) {
             RequestState::Demand(demand) => found.extend(address_objections(world, namespace, *demand)),
-            RequestState::Refuse(error) => found.push(if waits { Warning } else { OutOfOrder }.of(error)),
+            RequestState::Refuse(error) => found.push(Warning.of(error)),
             RequestState::Wait => {}
         }
     }
@@ -197,9 +193,7 @@ fn address_objections(
     let lasting = errors.filter(|error| !matches!(error, Error::Conflict { holder, .. } if passes(holder)));
     lasting
         .map(|error| match error {
-            Error::OutOfRange { .. } | Error::InvalidFamily { .. } if has_default_subnet => {
-                OutOfOrder.of(error)
-            }
+            Error::OutOfRange { .. } | Error::InvalidFamily { .. } if has_default_subnet => Warning.of(error),
             _ => finding(&super::holders::hide(world, namespace, error)),
         })
         .collect()
@@ -262,7 +256,7 @@ pub(crate) fn deletion_objection(world: &World, object: &Object) -> Option<Findi
         ),
         _ => None,
     }?;
-    Some(OutOfOrder.of(format!("{} is in use by {user}; delete its users first", object.reference())))
+    Some(Warning.of(format!("{} is in use by {user}; delete its users first", object.reference())))
 }
 
 /// An IP object records an allocation, which an edit does not move.

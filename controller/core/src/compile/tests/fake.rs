@@ -73,7 +73,6 @@ pub(crate) fn config(families: Families) -> Config {
         underlay: crate::model::io::DefaultUnderlay { provider: "provider".into(), ..Default::default() },
         enable_ecmp: false,
         keep_vm_ip: true,
-        live_migration: true,
         ls_dnat_mod_dl_dst: true,
         ls_ct_skip_dst_lport_ips: true,
         node_local_dns_ip: "".into(),

@@ -452,24 +452,6 @@ fn without_the_flags_vms_are_pods() {
 }
 
 #[test]
-fn without_live_migration_the_ports_are_not_pinned() {
-    let mut bench = super::bench(Families::V4);
-    super::add_node(&mut bench, Families::V4, "n-2", 12);
-    let mut config = crate::compile::tests::fake::config(Families::V4);
-    config.live_migration = false;
-    let process = bench.start_with(crate::pipeline::Core::new(config, super::compile));
-    bench.elect(process);
-    add_vm(&mut bench, &[]);
-    add_instance(&mut bench, true, "n-1");
-    add_launcher(&mut bench, "launcher-1", "n-1", json!({}));
-    bench.settle();
-    add_launcher(&mut bench, "launcher-2", "n-2", json!({ JOB: "move" }));
-    bench.settle();
-    assert_eq!(placement(&bench, PORT), (String::new(), String::new()));
-    assert_eq!(address(&bench, "launcher-1"), address(&bench, "launcher-2"));
-}
-
-#[test]
 fn a_reused_name_or_a_stale_source_does_not_move_a_port() {
     let mut bench = running(&[]);
     let migration = of(Kind::Migration, "move");

@@ -35,11 +35,7 @@ fn new(kind: Kind, annotations: Value, spec: Value) -> Object {
 #[case(Kind::IpPool, json!({}), json!({ "subnet": "s", "ips": ["10.50.0.105"] }), "rack")]
 #[case(Kind::Vpc, json!({}), json!({ "staticRoutes": [{ "cidr": "nonsense", "nextHopIP": "10.0.0.1" }] }), "nonsense")]
 #[case(Kind::Vip, json!({}), json!({ "subnet": "s", "v4ip": "10.50.0.2" }), "10.50.0.2")]
-#[case(Kind::OvnEip, json!({}), json!({ "externalSubnet": "s", "v4Ip": "10.50.0.9" }), "external network")]
 #[case(Kind::Ip, json!({}), json!({ "subnet": "s", "namespace": "web", "podName": "b", "v4IpAddress": "10.9.9.9" }), "10.9.9.9")]
-#[case(Kind::OvnFip, json!({}), json!({ "ovnEip": "missing", "vpc": "ovn-cluster", "v4Ip": "10.50.0.2" }), "missing")]
-#[case(Kind::IptablesEip, json!({}), json!({ "natGwDp": "missing" }), "missing")]
-#[case(Kind::VpcNatGateway, json!({}), json!({ "vpc": "ovn-cluster", "subnet": "missing", "lanIp": "10.50.0.9" }), "missing")]
 #[case(Kind::Subnet, json!({}), json!({ "cidrBlock": "10.60.0.0/24", "privat": true }), "did you mean private?")]
 #[case(Kind::Vpc, json!({}), json!({ "namespaces": ["a, b"] }), "one name per entry")]
 #[case(Kind::Vpc, json!({}), json!({ "policyRoutes": [{ "priority": 9, "match": "ip.dscp == 4", "action": "drop" }] }), "DSCP")]
@@ -69,6 +65,7 @@ fn a_new_problem_is_refused_and_an_old_one_is_not(
 #[case(Kind::Subnet, json!({}), json!({ "cidrBlock": "10.60.0.0/24" }), 0)]
 #[case(Kind::Subnet, json!({}), json!({ "cidrBlock": "10.50.0.0/24", "vpc": "later" }), 1)]
 #[case(Kind::Vpc, json!({}), json!({}), 0)]
+#[case(Kind::OvnEip, json!({}), json!({ "externalSubnet": "s", "v4Ip": "10.50.0.9" }), 1)]
 #[case(Kind::SecurityGroup, json!({}), json!({ "allowSameGroupTraffic": true }), 0)]
 #[case(Kind::SecurityGroup, json!({}), json!({ "ingressRules": [{
     "ipVersion": "ipv4", "protocol": "all", "priority": 1, "policy": "allow", "remoteType": "securityGroup", "remoteSecurityGroup": "new",
@@ -86,16 +83,16 @@ fn what_can_still_work_is_allowed(
 }
 
 #[test]
-fn a_network_with_running_pods_is_not_deleted() {
+fn deleting_a_network_with_running_pods_gets_a_warning() {
     let mut bench = cluster_with_pod();
-    let refusals = |bench: &Bench, object| {
+    let warnings = |bench: &Bench, object| {
         let stored = decode(Kind::Subnet, &bench.api.get(&object).unwrap().to_string());
-        bench.core().review(Some(&stored), None).refusals
+        bench.core().review(Some(&stored), None).warnings
     };
-    assert_eq!(refusals(&bench, subnet("s")), ["Subnet s is in use by Pod web/a; delete its users first"]);
+    assert_eq!(warnings(&bench, subnet("s")), ["Subnet s is in use by Pod web/a; delete its users first"]);
     bench.api.delete(&cluster(Kind::Namespace, "web"), 30);
     bench.settle();
-    assert_eq!(refusals(&bench, subnet("s")), [""; 0]);
+    assert_eq!(warnings(&bench, subnet("s")), [""; 0]);
 }
 
 #[test]
@@ -149,7 +146,7 @@ fn the_text_of_an_invalid_value_does_not_excuse_it(
 }
 
 #[test]
-fn a_subnet_that_waits_for_its_vpc_is_refused_only_in_strict_order() {
+fn a_subnet_that_waits_for_its_vpc_gets_only_a_warning() {
     let mut bench = cluster_with_pod();
     bench
         .api
@@ -158,10 +155,9 @@ fn a_subnet_that_waits_for_its_vpc_is_refused_only_in_strict_order() {
     bench.settle();
     let spec = json!({ "vpc": "ovn-cluster", "subnet": "early", "lanIp": "10.60.0.9" });
     let gateway = new(Kind::VpcNatGateway, json!({}), spec).into();
-    let strict = bench.core().review_in_order(None, Some(&gateway));
-    assert!(strict.refusals[0].contains("Subnet early cannot be used"), "{strict:?}");
-    let any = bench.core().review_in_any_order(None, Some(&gateway));
-    assert_eq!((any.refusals, any.warnings), (Vec::new(), strict.refusals));
+    let review = bench.core().review_in_any_order(None, Some(&gateway));
+    assert_eq!(review.refusals, [""; 0]);
+    assert!(review.warnings[0].contains("Subnet early cannot be used"), "{review:?}");
 }
 
 #[rstest]
@@ -231,7 +227,7 @@ fn a_missing_label_is_named_and_the_words_of_an_invalid_value_are_not() {
     let metadata = json!({ "name": "main", "namespace": "web", "uid": "new" });
     let text = json!({ "metadata": metadata, "spec": { "cidr": "10.200.0.0/24" } }).to_string();
     let review = bench.core().review(None, Some(&decode(Kind::TENANT_NETWORK, &text)));
-    let missing = &review.missing[&review.refusals[0]];
+    let missing = &review.missing[&review.warnings[0]];
     assert_eq!(missing.object, cluster(Kind::Namespace, "web"));
     assert_eq!(missing.label, Some((crds::keys::ISOLATION_LABEL, "restricted")));
 
