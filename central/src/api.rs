@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
+use crds::databases::TLS_LABEL;
 use crds::keys::NORTHD_VERSION;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kube::ResourceExt;
@@ -17,7 +18,7 @@ use tracing::{info, warn};
 use crate::settings::{Database, Settings, parse_members};
 use crate::state::{Local, Report, Shared, Source};
 
-const CONFIG_MAP: &str = "ovn-databases";
+pub(crate) const CONFIG_MAP: &str = "ovn-databases";
 const INTERVAL: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -108,6 +109,10 @@ impl Api {
         self.client.as_ref().map(|client| client.pods.clone().into_client())
     }
 
+    pub(crate) fn members(&self) -> Vec<IpAddr> {
+        self.view.borrow().members.clone()
+    }
+
     /// The latest view. Waits for the first attempt to read the API.
     pub(crate) async fn view(&self) -> View {
         let _ = self.view.subscribe().wait_for(|view| view.asked).await;
@@ -179,7 +184,10 @@ impl Client {
         let leads = |database: Database| local.reports[database as usize].as_ref().is_some_and(|r| r.leader);
         let roles =
             [("nb", leads(Database::Nb)), ("sb", leads(Database::Sb)), ("northd", local.northd_active)];
-        let labels = roles.map(|(role, leader)| (leader_label(role), leader.to_string()));
+        let mut labels = roles.map(|(role, leader)| (leader_label(role), leader.to_string())).to_vec();
+        if let [Some(nb), Some(sb)] = &local.reports {
+            labels.push((TLS_LABEL.to_owned(), (!nb.plain && !sb.plain).to_string()));
+        }
         let reports = Database::ALL.into_iter().zip(&local.reports);
         let annotations: Vec<_> = reports
             .filter_map(|(db, report)| Some((report_key(db), json!(report.as_ref()?).to_string())))
@@ -233,6 +241,23 @@ impl Client {
         }
         Ok(())
     }
+}
+
+/// A change to a pod makes the kubelet update its volumes now, instead of within a minute or two.
+pub(crate) async fn refresh_volumes(api: &kube::Api<Pod>, pods: impl Iterator<Item = &Pod>) -> Result<()> {
+    let now = SystemTime::UNIX_EPOCH.elapsed()?.as_millis().to_string();
+    let patch =
+        Patch::Merge(json!({"metadata": {"annotations": {"ovn.kubernetes.io/volumes-updated": now}}}));
+
+    let params = PatchParams::default();
+    let patches = pods.map(async |pod| api.patch_metadata(&pod.name_any(), &params, &patch).await);
+    for patched in futures::future::join_all(patches).await {
+        match patched {
+            Err(kube::Error::Api(status)) if status.code == 404 => {}
+            patched => drop(patched.context("failed to annotate a pod")?),
+        }
+    }
+    Ok(())
 }
 
 /// A pod's report under each of its addresses. A pod that is being deleted has none.

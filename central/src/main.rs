@@ -6,6 +6,7 @@
 mod api;
 mod backup;
 mod external;
+mod former_clients;
 mod global_services;
 mod interconnection;
 mod ipsec;
@@ -17,6 +18,7 @@ mod plan;
 mod probe;
 mod process;
 mod relays;
+mod secret;
 mod settings;
 mod signer;
 mod state;
@@ -101,6 +103,16 @@ async fn run(mut paths: Paths, settings: &Settings) -> Result<()> {
 
     let local = watch::Sender::new(state::Local::default());
     let api = api::Api::connect(settings).await?;
+    let prepare = async {
+        secret::provide(settings, api.kube()).await;
+        former_clients::check(settings, &api).await
+    };
+    let former_remain = tokio::select! {
+        remain = prepare => remain,
+        _ = terminate.recv() => return Ok(()),
+    };
+
+    let former_clients = former_clients::follow(settings, &api, former_remain);
     let [mut nb, mut sb] =
         Database::ALL.map(|database| member::Member::new(database, paths, settings, &api, &local));
     let mut northd = northd::Northd::new(paths, settings, &api, &local);
@@ -117,7 +129,7 @@ async fn run(mut paths: Paths, settings: &Settings) -> Result<()> {
     };
     tokio::select! {
         result = databases => result?,
-        _ = async { tokio::join!(api.run(&local), nodes, ipsec, interconnection) } => {}
+        _ = async { tokio::join!(api.run(&local), nodes, ipsec, interconnection, former_clients) } => {}
         _ = terminate.recv() => {}
         _ = tokio::signal::ctrl_c() => {}
     }

@@ -49,6 +49,8 @@ pub(crate) struct Member<'a> {
     pending: Option<(Duty, Instant)>,
     founded: bool,
     schema_checked: bool,
+    /// The scheme on which the running server listens for clients.
+    scheme: &'static str,
 }
 
 impl<'a> Member<'a> {
@@ -75,6 +77,7 @@ impl<'a> Member<'a> {
             pending: None,
             founded: false,
             schema_checked: false,
+            scheme: settings.scheme(),
         }
     }
 
@@ -99,6 +102,7 @@ impl<'a> Member<'a> {
 
         let running = self.server.is_running(self.database.name());
         let status = if running {
+            self.follow_scheme().await?;
             self.observe().await
         } else {
             self.report = Report { storage: self.inspect()?, ..Report::default() };
@@ -109,6 +113,9 @@ impl<'a> Member<'a> {
             .storage
             .clustered()
             .is_some_and(|own| parse_remote(&own.address) != parse_remote(&address));
+        let raft_is_plain =
+            self.report.storage.clustered().is_some_and(|own| own.address.starts_with("tcp:"));
+        self.report.plain = raft_is_plain || self.settings.scheme() == "tcp";
         self.report.northd = (self.database == Database::Sb).then(|| self.local.borrow().northd_active);
         let report = Some(self.report.clone());
         self.local.send_if_modified(|local| {
@@ -279,16 +286,34 @@ impl<'a> Member<'a> {
             files.drop_damaged_end().await?;
             files.update_schema().await?;
         }
-        let mut remotes = self.settings.listeners(database.port());
-        remotes.insert(format!("p{}", paths.socket(database)), json!({}));
-        let config = json!({"remotes": remotes, "databases": {paths.file(database): {}}});
-        fs::write(paths.runtime(database, "json"), config.to_string())?;
+        self.scheme = self.write_config()?;
         let mut arguments = self.settings.daemon_arguments();
         for (option, extension) in [("config-file", "json"), ("unixctl", "ctl"), ("pidfile", "pid")] {
             arguments.push(format!("--{option}={}", paths.runtime(database, extension).display()));
         }
         (self.starts, self.connected) = (self.starts.saturating_add(1), Instant::now());
         self.server.start("ovsdb-server", &arguments)
+    }
+
+    /// Writes the server's configuration file, and returns the scheme in it.
+    fn write_config(&self) -> Result<&'static str> {
+        let (paths, database, scheme) = (self.paths, self.database, self.settings.scheme());
+        let mut remotes = self.settings.listeners(scheme, database.port());
+        remotes.insert(format!("p{}", paths.socket(database)), json!({}));
+
+        let config = json!({"remotes": remotes, "databases": {paths.file(database): {}}});
+        fs::write(paths.runtime(database, "json"), config.to_string())?;
+        Ok(scheme)
+    }
+
+    /// Switches the client port without a restart, so that the relays and their nodes stay connected.
+    async fn follow_scheme(&mut self) -> Result<()> {
+        if self.scheme != self.settings.scheme() {
+            let scheme = self.write_config()?;
+            self.control.call("ovsdb-server/reload", &[]).await?;
+            self.scheme = scheme;
+        }
+        Ok(())
     }
 
     /// Converts a cluster's database to a newer schema. Never to an older one, because members of the

@@ -89,7 +89,8 @@ async fn keep_running(paths: &Paths, settings: &Settings, index: u16, process: &
     }
     // It backs off for seconds if its source is not there yet.
     if process.may_start() && Daemon::at(paths.runtime(Database::Sb, "ctl")).version().await.is_ok() {
-        let mut remotes = settings.listeners(PORT + index);
+        let scheme = if settings.tls { "ssl" } else { "tcp" };
+        let mut remotes = settings.listeners(scheme, PORT + index);
         let mut arguments = settings.daemon_arguments();
         let mut files = vec![("config-file", own("json")), ("unixctl", own("ctl")), ("pidfile", own("pid"))];
         if settings.node_certificates {

@@ -1,5 +1,6 @@
 //! The two databases, their files, and the pod's settings.
 
+use std::cell::Cell;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
@@ -121,6 +122,15 @@ pub(crate) struct Settings {
     /// Directory with the files cacert, cert and key
     #[arg(long, env = "WEIR_TLS_DIRECTORY", default_value = "/var/run/tls")]
     tls_directory: PathBuf,
+    /// The Secret that is mounted there, which is generated if it is missing
+    #[arg(long, env = "WEIR_TLS_SECRET", hide = true, requires = "tls_secret_keys")]
+    pub(crate) tls_secret: Option<String>,
+    /// Its keys for those three files
+    #[arg(long, env = "WEIR_TLS_SECRET_KEYS", hide = true, value_delimiter = ',')]
+    pub(crate) tls_secret_keys: Vec<String>,
+    /// While this holds, the database and Raft ports do without TLS; see [`crate::former_clients`].
+    #[arg(skip)]
+    pub(crate) has_plain_clients: Cell<bool>,
     /// Directory with the same files for the interconnection databases
     #[arg(long, env = "WEIR_IC_TLS_DIRECTORY", default_value = "/var/run/ic-tls")]
     pub(crate) ic_tls_directory: PathBuf,
@@ -158,16 +168,20 @@ impl Settings {
     }
 
     /// The `remotes` of a server's configuration file that listen on this node's addresses.
-    pub(crate) fn listeners(&self, port: u16) -> Map<String, Value> {
+    pub(crate) fn listeners(&self, scheme: &str, port: u16) -> Map<String, Value> {
         let listener = |address: &IpAddr| {
             let host = if address.is_ipv6() { format!("[{address}]") } else { address.to_string() };
-            (format!("p{}:{port}:{host}", self.scheme()), json!({"inactivity-probe": self.probe_interval}))
+            (format!("p{scheme}:{port}:{host}"), json!({"inactivity-probe": self.probe_interval}))
         };
         self.addresses.iter().map(listener).collect()
     }
 
     pub(crate) fn scheme(&self) -> &'static str {
-        if self.tls { "ssl" } else { "tcp" }
+        if self.tls && !self.has_plain_clients.get() { "ssl" } else { "tcp" }
+    }
+
+    pub(crate) fn has_certificates(&self) -> bool {
+        ["cacert", "cert", "key"].iter().all(|file| self.tls_directory.join(file).exists())
     }
 
     pub(crate) fn external(&self) -> Option<[&str; 2]> {

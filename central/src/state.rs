@@ -51,6 +51,8 @@ pub(crate) struct Report {
     pub(crate) behind: Vec<String>,
     /// Its Raft address no longer matches the settings, as after TLS was enabled.
     pub(crate) outdated: bool,
+    /// Its client port or its Raft port does without TLS.
+    pub(crate) plain: bool,
     /// Whether its ovn-northd is active. Only for the southbound database, which has the lock.
     pub(crate) northd: Option<bool>,
 }

@@ -45,14 +45,14 @@ fn manifests(values: impl AsRef<[u8]>) -> String {
 }
 
 #[rstest]
-#[case::mark("\u{feff}logLevel: debug\nagent: {probeProxy: true}\n".into())]
-#[case::utf16(utf16("logLevel: debug\nagent: {probeProxy: true}\n"))]
-#[case::boolean("logLevel: debug\nagent: {probeProxy: yes}\n".into())]
-#[case::documents("logLevel: debug\n---\nagent: {probeProxy: true}\n---\n".into())]
-#[case::merge("logLevel: debug\nagent: {<<: {probeProxy: true}}\n".into())]
+#[case::mark("\u{feff}logLevel: debug\nflows: {enabled: true}\n".into())]
+#[case::utf16(utf16("logLevel: debug\nflows: {enabled: true}\n"))]
+#[case::boolean("logLevel: debug\nflows: {enabled: yes}\n".into())]
+#[case::documents("logLevel: debug\n---\nflows: {enabled: true}\n---\n".into())]
+#[case::merge("logLevel: debug\nflows: {<<: {enabled: true}}\n".into())]
 fn manifests_reads_values_as_helm_does(#[case] values: Vec<u8>) {
     let rendered = manifests(values);
-    assert!(rendered.contains(r#"value: "debug""#) && rendered.contains("--enable-tproxy=true"));
+    assert!(rendered.contains(r#"value: "debug""#) && rendered.contains("WEIR_FLOWS"));
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn migrate_reads_both_files_and_writes_values_for_helm() {
     let arguments = ["migrate", "--from-manifests", installed.path().to_str().unwrap(), "--values"];
 
     let values = weir(&arguments, "\u{feff}logLevel: 'off'\nflows: {enabled: on}\n---\n").unwrap();
-    for expected in ["logLevel: 'off'\n", "flows:\n  enabled: true\n", "  generate: false\n"] {
+    for expected in ["logLevel: 'off'\n", "flows:\n  enabled: true\n", "  - --enable-np=true\n"] {
         assert!(values.contains(expected), "{values}");
     }
 }

@@ -25,7 +25,7 @@ fn all_parse() {
             seen += 1;
         }
     }
-    assert_eq!(seen, 12);
+    assert_eq!(seen, 13);
 }
 
 /// Two "daemons" that print their pid and wait; `stop` ends them by their pid files.

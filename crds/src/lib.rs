@@ -6,6 +6,7 @@
 #[macro_use]
 mod object;
 pub mod bgp;
+pub mod databases;
 pub mod egress;
 pub mod flows;
 pub mod gateway;

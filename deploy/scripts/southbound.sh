@@ -5,15 +5,29 @@
 remote=''
 disconnected=0
 
+# A link leads to the certificate that all nodes shared; see keep-shared-certificate.sh.
+has_own_certificate() {
+    [ -f "$ovn_rundir/chassis.pem" ] && [ ! -L "$ovn_rundir/chassis.pem" ]
+}
+
 # Points ovn-controller at an external database, the current members, or their relays. It picks one at random.
 set_remote() {
     scheme=tcp ports=6642 members=${OVN_MEMBERS_FILE:-/etc/weir/members}
-    [ "${OVN_NODE_CERTIFICATES:-}" != true ] || ports=6649
+    listed=${members%/*}/southbound
+    if [ "${OVN_NODE_CERTIFICATES:-}" = true ]; then
+        ports=6649 listed=''
+        if has_own_certificate; then
+            rm -f "$ovn_rundir/shared.pem"
+        elif [ -n "$($vsctl --if-exists get Open_vSwitch . external_ids:ovn-remote)" ]; then
+            # The databases of an earlier release or of Kube-OVN sign no certificate, and still serve this remote.
+            return 0
+        fi
+    fi
     relays=$(cat "${members%/*}/relays" 2> /dev/null) || true
     case $relays in [1-8]) ports=$(seq -s , 6649 $((6648 + relays))) ;; esac
     [ "${ENABLE_SSL:-}" != true ] || scheme=ssl
     replacement=$(echo "$ports" | sed -E "s/[0-9]+/$scheme:\&:&/g")
-    wanted=${OVN_SB_ADDR:-$(cat "${members%/*}/southbound" 2> /dev/null || tr -d ' \n' < "$members" | sed -E "s/[^,]*:[^,]*/[&]/g; s/[^,]+/$replacement/g")}
+    wanted=${OVN_SB_ADDR:-$(cat "$listed" 2> /dev/null || tr -d ' \n' < "$members" | sed -E "s/[^,]*:[^,]*/[&]/g; s/[^,]+/$replacement/g")}
     [ -n "$wanted" ] || return
     [ "$wanted" != "$remote" ] || return 0
     # A dead server is noticed after two intervals. That is urgent only if there are others to try.

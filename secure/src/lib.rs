@@ -8,6 +8,7 @@
 mod access;
 mod certificate;
 mod connections;
+mod databases;
 mod expiry;
 mod front_proxy;
 mod http;
@@ -31,6 +32,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use access::{Access, guard};
 pub use certificate::Certificate;
+pub use databases::DatabaseFiles;
 pub use expiry::Expiry;
 pub use front_proxy::front_proxy_config;
 pub use http::http;

@@ -3,14 +3,15 @@
 use std::fmt::Write;
 
 use anyhow::{Context, Result, ensure};
+use crds::databases::Access;
 use k8s_openapi::api::apps::v1::Deployment;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::ListParams;
 use serde_json::{Value, json};
 
 use super::{Change, Snapshot};
-use crate::cluster::workloads::{CONTROLLER, SWITCH_PODS};
+use crate::cluster::workloads::{CENTRAL, CONTROLLER, SWITCH_PODS};
 use crate::cluster::{Connection, MetaExt};
 
 /// The annotation in which the chart records the edition of its defaults, and the present edition. A release that
@@ -34,6 +35,32 @@ pub(crate) async fn check(connection: &Connection<'_>, allow: &Allow) -> Result<
 
 /// What an upgrade would change. That is nothing if Weir is not installed, or already has the present defaults.
 pub(crate) async fn of_running_release(connection: &Connection<'_>) -> Result<Vec<Change>> {
+    let mut changes = of_stored_objects(connection).await?;
+    changes.extend(database_tls(connection).await?);
+    Ok(changes)
+}
+
+/// No object shows who else connects to plain databases, so every cluster with them is asked.
+async fn database_tls(connection: &Connection<'_>) -> Result<Option<Change>> {
+    let central = connection.api::<Deployment>().get_opt(CENTRAL.name).await;
+    let pod =
+        central.with_context(|| format!("failed to read {CENTRAL}"))?.and_then(|it| it.spec?.template.spec);
+    let is_external = |pod: &PodSpec| {
+        pod.containers
+            .iter()
+            .flat_map(|it| it.env.iter().flatten())
+            .any(|variable| variable.name == "OVN_EXTERNAL_NB")
+    };
+
+    Ok(pod.filter(|pod| Access::of(pod) == Access::Plain && !is_external(pod)).map(|_| Change {
+        name: "database-tls",
+        consequence: "the databases will require TLS, so their other clients, such as Neutron, lose access",
+        remedy: "give those the files of the Secret kube-ovn-tls, which `weir tls create` makes beforehand",
+        objects: vec![format!("Deployment/{}/{CENTRAL}", connection.namespace)],
+    }))
+}
+
+async fn of_stored_objects(connection: &Connection<'_>) -> Result<Vec<Change>> {
     let is_current = |metadata: &ObjectMeta| metadata.annotation(EDITION.0) == Some(EDITION.1);
     let controller = connection.api::<Deployment>().get_opt(CONTROLLER.name).await;
 
@@ -55,8 +82,12 @@ pub(crate) async fn of_running_release(connection: &Connection<'_>) -> Result<Ve
 }
 
 impl Allow {
+    pub(crate) fn has(&self, wanted: &str) -> bool {
+        self.names.iter().any(|name| name.trim() == wanted)
+    }
+
     fn accepts(&self, change: &Change) -> bool {
-        self.names.iter().any(|name| name.trim() == change.name)
+        self.has(change.name)
     }
 
     /// Each change with its remedy and its objects.

@@ -91,7 +91,7 @@ pub(super) fn admission_policies(cluster: &Snapshot) -> Change {
     Change {
         name: "admission-policies",
         consequence: "the admission policies are not installed, so new pods of these restricted namespaces will wait",
-        remedy: "install them with admissionPolicy.enabled, which needs Kubernetes 1.30",
+        remedy: "use Kubernetes 1.30 or newer, on which the upgrade installs them",
         objects: names(cluster.restricted_namespaces().filter(|_| is_missing)),
     }
 }

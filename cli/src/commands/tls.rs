@@ -8,11 +8,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
 use k8s_openapi::api::core::v1::Secret;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use secure::DatabaseFiles as Files;
 use serde_json::json;
 
 use crate::cluster::database::storage;
@@ -28,7 +28,7 @@ const USERS: [(&str, &str); 3] =
 /// What to do with the certificates.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Action {
-    /// Create the Secret that `weir manifests --tls` refers to
+    /// Create the Secret before installing, with your own certificate; ovn-central otherwise generates it
     Create(Options),
     /// Replace the CA, certificate and key without interrupting connections; safe to repeat
     Rotate(Options),
@@ -51,12 +51,8 @@ pub(crate) struct Options {
     key: Option<PathBuf>,
 }
 
-/// The Secret's contents, in PEM format.
-#[derive(Clone, serde::Serialize)]
-struct Files {
-    cacert: String,
-    cert: String,
-    key: String,
+fn string_data(files: &Files) -> serde_json::Value {
+    json!({"cacert": files.cacert, "cert": files.cert, "key": files.key})
 }
 
 pub(crate) fn run(cluster: &Cluster, action: &Action) -> Result<ExitCode> {
@@ -74,39 +70,17 @@ pub(crate) fn run(cluster: &Cluster, action: &Action) -> Result<ExitCode> {
         (Some(cacert), Some(cert), Some(key)) => {
             Files { cacert: read(cacert)?, cert: read(cert)?, key: read(key)? }
         }
-        _ => generate()?,
+        _ => Files::generate()?,
     };
     check(&new)?;
     if let Action::Rotate(_) = action {
         rotate(cluster, &options.secret, new)?;
     } else {
-        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": options.secret}, "stringData": new});
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": options.secret}, "stringData": string_data(&new)});
         cluster.pipe(&["create", "--filename=-"], secret.to_string().as_bytes())?;
         print(&format!("created Secret {}\n", options.secret))?;
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// A new CA and a certificate from it. The CA's key is discarded, so nobody can issue another.
-fn generate() -> Result<Files> {
-    let now = jiff::Timestamp::now();
-    let day = now.to_zoned(jiff::tz::TimeZone::UTC).date();
-    let parameters = |name: String| {
-        let mut parameters = CertificateParams::default();
-        parameters.distinguished_name.push(DnType::CommonName, name);
-        let today =
-            rcgen::date_time_ymd(day.year().into(), day.month().cast_unsigned(), day.day().cast_unsigned());
-        parameters.not_before = today - Duration::from_hours(24);
-        parameters.not_after = today + Duration::from_hours(24 * 3653);
-        parameters
-    };
-    // OpenSSL finds an issuer by its name, so the old and the new CA need different ones.
-    let mut authority = parameters(format!("Weir CA {now}"));
-    authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate()?)?;
-    let key = KeyPair::generate()?;
-    let cert = parameters("ovn".to_owned()).signed_by(&key, &authority)?;
-    Ok(Files { cacert: authority.pem(), cert: cert.pem(), key: key.serialize_pem() })
 }
 
 /// Rejects files that would lock the components out.
@@ -149,7 +123,7 @@ fn rotate(cluster: &Cluster, name: &str, new: Files) -> Result<()> {
     ];
     for (number, (what, files)) in (1..).zip(stages) {
         print(&format!("[{number}/3] {what}\n"))?;
-        let patch = json!({"stringData": files}).to_string();
+        let patch = json!({"stringData": string_data(&files)}).to_string();
         cluster
             .pipe(&["patch", "secret", name, "--type=merge", "--patch-file=/dev/stdin"], patch.as_bytes())?;
         wait_until_mounted(cluster, &files)?;
@@ -167,7 +141,7 @@ fn wait_until_mounted(cluster: &Cluster, files: &Files) -> Result<()> {
         cluster.pipe(&["annotate", "--overwrite", "pods", "--selector", &selector, &annotation], b"")?;
         for pod in cluster.pods(&selector)? {
             let mut volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
-            // With node certificates, ovs-ovn does not mount it.
+            // ovs-ovn mounts it only with external databases.
             if app == "ovs" && !volumes.any(|volume| volume.name == "tls") {
                 continue;
             }
@@ -195,7 +169,7 @@ mod tests {
 
     #[test]
     fn only_files_that_belong_together_pass() {
-        let (one, other) = (generate().unwrap(), generate().unwrap());
+        let (one, other) = (Files::generate().unwrap(), Files::generate().unwrap());
         check(&one).unwrap();
         check(&Files { cacert: format!("{}{}", other.cacert, one.cacert), ..one.clone() }).unwrap();
         for (files, message) in [

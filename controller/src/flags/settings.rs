@@ -43,6 +43,8 @@ pub struct Settings {
     pub nb_tls: Option<ovsdb::TlsFiles>,
     /// Southbound database, for chassis; `None` if not configured.
     pub sb_endpoints: Option<String>,
+    /// The databases are the chart's own, which may still be moving to TLS.
+    pub follows_members: bool,
     /// Its certificate files.
     pub sb_tls: Option<ovsdb::TlsFiles>,
     /// How long connecting to the database may take.
@@ -93,6 +95,7 @@ impl Settings {
             nb_endpoints,
             sb_tls: sb_endpoints.as_deref().and_then(|endpoints| database::tls(endpoints, &env)),
             sb_endpoints,
+            follows_members: ssl && switch("OVN_NODE_CERTIFICATES", &env)?,
             nb_connect_timeout: positive("--ovsdb-con-timeout", flags.ovsdb_con_timeout)?,
             nb_request_timeout: positive("--ovn-timeout", flags.ovn_timeout)?,
             nb_probe_interval: probe_interval(flags)?,
@@ -261,7 +264,6 @@ fn core_config(flags: &Values, namespace: &str) -> Result<Config, SettingError> 
         underlay: default_underlay(flags)?,
         enable_ecmp: flags.enable_ecmp,
         keep_vm_ip: flags.keep_vm_ip,
-        live_migration: flags.enable_live_migration_optimize,
         ls_dnat_mod_dl_dst: flags.ls_dnat_mod_dl_dst,
         ls_ct_skip_dst_lport_ips: flags.ls_ct_skip_dst_lport_ips,
         node_local_dns_ip: flags.node_local_dns_ip.as_str().into(),

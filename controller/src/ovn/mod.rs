@@ -5,6 +5,7 @@ pub(crate) mod copp;
 pub(crate) mod external_vpcs;
 pub mod gateway_probe;
 pub mod northbound;
+pub(crate) mod plain;
 mod reconcile;
 pub(crate) mod samples;
 

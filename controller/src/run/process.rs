@@ -26,7 +26,7 @@ use crate::kube::events::Recorder;
 use crate::kube::leader_election::{self, Candidate, LeaderGuard};
 use crate::kube::watch::{Outlet, Watches};
 use crate::kube::writer::Writer;
-use crate::ovn::{chassis, copp, external_vpcs, northbound};
+use crate::ovn::{chassis, copp, external_vpcs, northbound, plain};
 use crate::questions::Questions;
 use crate::telemetry::metrics::{Metrics, Shared, Statuses};
 use crate::webhook::Probe;
@@ -87,7 +87,7 @@ pub async fn run_on(
 /// # Errors
 /// If a setting is invalid.
 pub async fn run_with_options(
-    settings: Settings,
+    mut settings: Settings,
     options: Options,
     compile: Compile,
 ) -> Result<ExitCode, String> {
@@ -104,7 +104,6 @@ pub async fn run_with_options(
             format!("API server: {}; check the credentials", crate::kube::client::chain(&error))
         })?
         .observed(latency.clone());
-    let nb_options = northbound::options(&settings)?;
 
     let mut terminate = signal(SignalKind::terminate()).map_err(|error| error.to_string())?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(|error| error.to_string())?;
@@ -174,6 +173,14 @@ pub async fn run_with_options(
         async move { diagnostics::run(&path, methods, stop).await }
     });
 
+    if settings.follows_members {
+        let allowed = plain::allow_if_needed(&mut settings, api.kube());
+        tokio::select! {
+            () = allowed => {}
+            _ = terminate.recv() => return Ok(ExitCode::SUCCESS),
+        }
+    }
+    let nb_options = northbound::options(&settings)?;
     let sb_options = chassis::session::options(&settings)?;
     let (session, database) = Session::connect(nb_options);
     let (replies_out, replies) = mpsc::unbounded_channel();

@@ -353,12 +353,12 @@ impl HostLoop {
             _ => None,
         };
         Config {
-            refused_tcp: self.flags.refused_tcp_ports.0.clone(),
+            refused_tcp: self.flags.refused_tcp(),
             refused_udp: self.flags.refused_udp(),
             node_local_dns: self.flags.node_local_dns_ip.0.clone(),
             clamp,
             counters: self.flags.enable_metrics,
-            probe_proxy: self.flags.enable_tproxy,
+            probe_proxy: self.flags.proxies_probes(),
             ..Config::default()
         }
     }

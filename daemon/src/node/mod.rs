@@ -7,6 +7,7 @@ pub(crate) mod conntrack_size;
 pub mod context;
 pub mod daemons;
 pub(crate) mod database_clients;
+pub(crate) mod database_guard;
 pub(crate) mod egress_ips;
 pub(crate) mod external_arp;
 pub mod external_port;

@@ -93,6 +93,7 @@ async fn nftables(done: &mut Vec<String>, left: &mut Vec<String>) {
     record("the rules for WireGuard", wireguard::remove().await);
     record("the rules for the previous plugin's pods", previous_plugin::remove().err_into().await);
     record("the nftables rules for flow-based tunnels", flow_tunnels::remove().err_into().await);
+    record("the rules for the database ports", crate::node::database_guard::remove().err_into().await);
     record("the nftables rules for the tunnel port", tunnel_guard::remove().err_into().await);
 }
 

@@ -9,8 +9,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
+use e2e::databases::{assert_closed, open_ports, stay_closed};
 use e2e::lifecycle::with_lab;
 use e2e::network::shell_pod;
 use e2e::workload::Namespace;
@@ -59,14 +60,21 @@ fn chart_v1() -> Result<()> {
     run(Shape { installer: Installer::ChartV1, members: 1, tls: false }, |test| {
         test.refuses("chart v1")?;
         let before = test.snapshot()?;
-        test.interrupt(&APPLY, "Starting Weir's controller")?;
+        ensure!(!open_ports(test.cluster)?.is_empty(), "the stand-in must begin with open databases");
+        test.interrupt(&APPLY, "Removing Helm's records")?;
+        ensure!(
+            open_ports(test.cluster)?.is_empty(),
+            "the databases are open although the migration has begun"
+        );
+        stay_closed(test.cluster, || test.interrupt(&APPLY, "Starting Weir's controller"))?;
         let elsewhere = test.failure(&["--backup-dir=elsewhere"])?;
         assert!(elsewhere.contains("a migration is in progress"), "{elsewhere}");
         test.rolls_back(&before)?;
+        ensure!(!open_ports(test.cluster)?.is_empty(), "the rollback has left the databases closed");
 
         assert!(test.failure(&APPLY)?.contains("was rolled back"));
         std::fs::remove_dir_all(test.folder.join("weir-migration"))?;
-        test.weir(&APPLY)?;
+        stay_closed(test.cluster, || test.weir(&APPLY))?;
         test.helm_takes_over()?;
         test.runs_weir()?;
         test.rolls_back(&before)
@@ -284,6 +292,7 @@ impl Test<'_> {
     /// Returns the namespace of two new pods.
     fn runs_weir(&self) -> Result<Namespace<'_>> {
         let (cluster, nodes) = (self.cluster, self.cluster.nodes()?);
+        assert_closed(cluster)?;
         let workloads = self.list(&["deployments,daemonsets,validatingwebhookconfigurations"])?;
         let names: Vec<_> = workloads.iter().map(|object| text(object, "/metadata/name")).collect();
         // Weir's webhook replaces the stand-in for Kube-OVN's.

@@ -1,5 +1,11 @@
 //! Checks of the databases that hold for one member and for several.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use lab::api;
 use lab::plan::Net;
@@ -8,10 +14,84 @@ use lab::state::Node;
 use crate::cluster::Cluster;
 use crate::load::{start_pod, under_load};
 use crate::servers::eventually;
+use crate::sockets::Host;
 
 /// Runs `kubectl ko` with these space-separated arguments.
 pub fn ko(cluster: &Cluster, line: &str) -> Result<String> {
     cluster.kubectl(&format!("ko {line}").split(' ').collect::<Vec<_>>())
+}
+
+/// The database, Raft and relay ports that answer a client without a certificate on the lab's control host, which is no node.
+pub fn open_ports(cluster: &Cluster) -> Result<Vec<String>> {
+    const LIMIT: Duration = Duration::from_secs(2);
+    let answers = |address| {
+        let mut stream = TcpStream::connect_timeout(&address, LIMIT)?;
+        stream.set_read_timeout(Some(LIMIT))?;
+        stream.write_all(br#"{"id": 1, "method": "echo", "params": []}"#)?;
+
+        let mut first = [0];
+        stream.read_exact(&mut first)?;
+        std::io::Result::Ok(first == *b"{")
+    };
+
+    let nodes = cluster.nodes()?;
+    let hosts = nodes.iter().map(|node| cluster.lab.plan.primary(Net::Management, node.host()));
+    let ports: Vec<_> =
+        hosts.flat_map(|host| [6641, 6642, 6643, 6644, 6649].map(|port| (host, port).into())).collect();
+    Host::lab(cluster, "cp")?.run(|| {
+        Ok(ports
+            .iter()
+            .filter(|address| answers(**address).unwrap_or(false))
+            .map(ToString::to_string)
+            .collect())
+    })
+}
+
+/// Checks that the databases require TLS, refuse a host that is no node, and serve each node under its own certificate.
+pub fn assert_closed(cluster: &Cluster) -> Result<()> {
+    let members = cluster.system_pods("ovn-central")?;
+    for member in &members {
+        let label = &member["metadata"]["labels"][crds::databases::TLS_LABEL];
+        ensure!(label == "true", "{} does without TLS", api::text(member, "/metadata/name"));
+    }
+    let open = open_ports(cluster)?;
+    ensure!(!members.is_empty() && open.is_empty(), "these ports answer an outside client: {open:?}");
+
+    let script = "test ! -e /var/run/tls/key; ovs-vsctl get open . external_ids:ovn-remote; \
+        ovn-appctl -t ovn-controller connection-status";
+    for node in cluster.nodes()? {
+        eventually(&format!("{} to use its own certificate", node.name), || {
+            let state = cluster.in_switch(&node, &["sh", "-ec", script])?;
+            ensure!(state.starts_with("\"ssl:") && state.ends_with(":6649\"\nconnected\n"), "{state}");
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+/// Runs `change`, and fails if the databases answer an outside client at any time after they have first refused one.
+pub fn stay_closed<T>(cluster: &Cluster, change: impl FnOnce() -> Result<T>) -> Result<T> {
+    let has_ended = AtomicBool::new(false);
+    let watch = || {
+        let mut was_closed = false;
+        while !has_ended.load(Ordering::Relaxed) {
+            let open = open_ports(cluster)?;
+            ensure!(open.is_empty() || !was_closed, "these ports have opened again: {open:?}");
+            was_closed |= open.is_empty();
+            std::thread::sleep(Duration::from_millis(200));
+        }
+        ensure!(was_closed, "the databases never refused an outside client");
+        Ok(())
+    };
+
+    std::thread::scope(|scope| {
+        let watcher = scope.spawn(watch);
+        let changed = catch_unwind(AssertUnwindSafe(change));
+        has_ended.store(true, Ordering::Relaxed);
+
+        let changed = changed.unwrap_or_else(|panic| resume_unwind(panic))?;
+        watcher.join().unwrap_or_else(|panic| resume_unwind(panic)).map(|()| changed)
+    })
 }
 
 /// What the database and Raft ports answer to a TLS client with these curl options.

@@ -291,7 +291,7 @@ pub(super) fn manifest_problems(found: &Installation, derived: &Value, values: &
     // name of the one that is removed.
     for pointer in [
         "/ovn/members",
-        "/tls/enabled",
+        "/tls/secretName",
         "/ipsec/enabled",
         "/dpdk/enabled",
         "/networking/secondary",

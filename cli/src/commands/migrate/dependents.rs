@@ -1,7 +1,9 @@
 //! Other workloads that use Kube-OVN's accounts, sockets or databases.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
+use crds::keys;
 use serde_json::Value;
 
 use super::checks::{self, Unsupported};
@@ -45,6 +47,13 @@ pub(super) fn unsupported(found: &Installation, values: &Value) -> Vec<Unsupport
             objects: database_clients(found, values),
         },
         Unsupported {
+            name: "database-tls".into(),
+            consequence: "the databases will require TLS; give these clients the files of the Secret kube-ovn-tls, which \
+                `weir tls create` makes beforehand"
+                .into(),
+            objects: if found.tls() { Vec::new() } else { plain_clients(found) },
+        },
+        Unsupported {
             name: "service-accounts".into(),
             consequence:
                 "Kube-OVN's accounts lose permissions, such as pods/exec; give these their own account".into(),
@@ -79,6 +88,23 @@ fn database_clients(found: &Installation, values: &Value) -> Vec<String> {
         }
     }
     clients
+}
+
+/// Everything but Kube-OVN itself that is known to use the databases.
+fn plain_clients(found: &Installation) -> Vec<String> {
+    let workloads = others(found).filter(|workload| names_a_database(pod_spec(workload))).map(qualified);
+
+    let nodes = found.of_kind("Node").flat_map(|node| {
+        let addresses = items(&node["status"]["addresses"]).iter().map(|address| text(address, "/address"));
+        addresses.chain(node["metadata"]["annotations"][keys::IP_ADDRESS].as_str())
+    });
+    let pingers =
+        found.resources.iter().filter(|it| text(it, "/spec/podName").starts_with("kube-ovn-pinger-"));
+    let own = nodes.chain(pingers.map(|ip| text(ip, "/spec/ipAddress")));
+    let own: BTreeSet<IpAddr> = own.flat_map(|list| list.split(',')).flat_map(str::parse).collect();
+
+    let peers = found.database_peers.iter().filter(|peer| !peer.is_loopback() && !own.contains(peer));
+    workloads.chain(peers.map(|peer| format!("Address/{peer}"))).collect()
 }
 
 /// Whether an argument or a variable has an address with a database's port, or is named after one. The address itself

@@ -93,11 +93,21 @@ impl<'a> Helpers<'a> {
         self.output(node, action).map(drop)
     }
 
-    /// The same, and returns what it printed.
+    /// The same for an action that takes a text.
+    pub(super) fn run_with(&self, node: &str, action: &str, text: &str) -> Result<()> {
+        self.exec(node, action, text).map(drop)
+    }
+
+    /// Runs an action, and returns what it printed.
     pub(super) fn output(&self, node: &str, action: &str) -> Result<Vec<u8>> {
+        self.exec(node, action, "")
+    }
+
+    fn exec(&self, node: &str, action: &str, text: &str) -> Result<Vec<u8>> {
         let pod = self.pods.get(node).with_context(|| format!("node {node} is missing or unreachable"))?;
         let [copy, configuration] = &self.arguments;
-        let output = self.api.exec(pod, NAME, &["sh", "-c", SCRIPT, "node.sh", action, copy, configuration]);
+        let output =
+            self.api.exec(pod, NAME, &["sh", "-c", SCRIPT, "node.sh", action, copy, configuration, text]);
         output.with_context(|| format!("{action} failed on node {node}"))
     }
 }

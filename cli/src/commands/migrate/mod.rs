@@ -9,6 +9,7 @@ mod chain;
 mod checks;
 mod database;
 mod dependents;
+mod guard;
 mod helper;
 mod installation;
 mod order;
@@ -23,7 +24,7 @@ mod rows;
 mod steps;
 mod switch;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 mod values;
 mod workloads;
 
@@ -187,7 +188,7 @@ fn inspect(api: &Api, options: &Options) -> Result<(Installation, Plan)> {
                     plan = Plan::new(&found, values, api.cluster.namespace(), &options.release)?;
                 }
                 plan.order = preview.releases.order(&plan);
-                warnings.extend(preview.releases.warning(&plan));
+                unsupported.extend(preview.releases.unsupported(&plan));
                 if !preview.unknown_columns.is_empty() {
                     unsupported.push(Unsupported {
                         name: "schema".to_owned(),

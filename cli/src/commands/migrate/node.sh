@@ -1,7 +1,7 @@
 #!/bin/sh
 # Saves and restores a node's files for `weir migrate`. Every action can be repeated.
 #
-#   node.sh ACTION COPY_DIRECTORY CNI_CONFIGURATION
+#   node.sh ACTION COPY_DIRECTORY CNI_CONFIGURATION [TEXT]
 set -eu
 action=$1
 copy=$2
@@ -46,6 +46,12 @@ restore-databases)
         cp -p "$copy/$file" "$file"
         sync "$file"
     done
+    ;;
+close-databases)
+    printf %s "$4" | nft --file -
+    ;;
+open-databases)
+    printf 'table inet weir-databases\ndelete table inet weir-databases\n' | nft --file -
     ;;
 save-node)
     [ ! -e "$configuration" ] || { cp -p "$configuration" "$saved_configuration"; cat "$configuration"; }

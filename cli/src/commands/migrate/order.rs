@@ -8,7 +8,9 @@ use crds::ovn_release;
 use serde::{Deserialize, Serialize};
 
 use super::api::Api;
+use super::checks::Unsupported;
 use super::plan::Plan;
+use crate::commands::upgrade::order::DATABASES_FIRST;
 
 pub(super) const DATABASES_CONFIG: &str = "ConfigMap/ovn-databases";
 
@@ -38,14 +40,17 @@ impl Releases {
         Order::NodesFirst { northd: self.old.clone() }
     }
 
-    /// What the report says if the nodes will stop following the databases.
-    pub(super) fn warning(&self, plan: &Plan) -> Option<String> {
+    /// What the operator must accept if the nodes will stop following the databases.
+    pub(super) fn unsupported(&self, plan: &Plan) -> Option<Unsupported> {
         let obstacle = self.obstacle(plan).filter(|_| self.old != self.new)?;
-        Some(format!(
-            "from OVN {} to {}, the databases switch first, because {obstacle}; until its turn, a node \
-             misses all changes, and new pods on other nodes cannot reach its pods",
-            self.old, self.new
-        ))
+        Some(Unsupported {
+            name: DATABASES_FIRST.to_owned(),
+            consequence: format!(
+                "the databases switch first, because {obstacle}; until its turn, a node misses all changes, and new pods \
+                 on other nodes cannot reach its pods"
+            ),
+            objects: vec![format!("OVN {} to {}", self.old, self.new)],
+        })
     }
 
     /// Why the nodes cannot go first.
@@ -54,10 +59,7 @@ impl Releases {
             return Some("OVN supports no rolling upgrade between these releases");
         }
 
-        let settings = &plan.new_object(DATABASES_CONFIG).ok()?["data"];
-        let uses_relays = settings["nodeCertificates"] == "true" || settings["relays"].is_string();
-        (uses_relays || plan.ipsec().is_some())
-            .then_some("relays, node certificates and IPsec need Weir's ovn-central")
+        plan.ipsec().map(|_| "IPsec needs Weir's ovn-central")
     }
 }
 

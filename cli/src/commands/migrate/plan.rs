@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use super::api::{Api, is_recreated};
 use super::checks;
-use super::installation::{Installation, LEASE};
-use super::object::{find, id, kind};
+use super::installation::{CENTRAL, Installation, LEASE};
+use super::object::{env, find, id, kind};
 use super::order::Order;
 
 /// Kube-OVN's components that carry no traffic. The webhook's registration goes before its server.
@@ -64,11 +64,10 @@ pub(super) struct Changes {
 
 impl Plan {
     pub(super) fn new(found: &Installation, values: Value, namespace: &str, release: &str) -> Result<Self> {
-        let mut wanted = crate::manifests::objects(&values, namespace).context("invalid chart values")?;
-        // The values stay as they are, so that Helm adds the policy once the cluster has its kind.
-        if !found.serves_admission_policies && values["admissionPolicy"]["enabled"] != true {
-            wanted.retain(|object| !kind(object).starts_with("ValidatingAdmissionPolicy"));
-        }
+        // The stored values stay as they are, so that Helm adds the policies once the cluster has their kind.
+        let mut rendered = values.clone();
+        rendered["admissionPolicy"] = json!({"enabled": found.serves_admission_policies});
+        let mut wanted = crate::manifests::objects(&rendered, namespace).context("invalid chart values")?;
         for object in &mut wanted {
             // Helm adopts objects that are marked as its release's.
             let is_definition = kind(object) == "CustomResourceDefinition";
@@ -112,6 +111,11 @@ impl Plan {
     /// The DaemonSet `ovn-ipsec`, if tunnels are encrypted.
     pub(super) fn ipsec(&self) -> Option<&Value> {
         find(&self.wanted, &format!("DaemonSet/{}", crate::cluster::workloads::IPSEC))
+    }
+
+    /// Whether Kube-OVN's databases do without TLS.
+    pub(super) fn starts_plain(&self) -> Result<bool> {
+        Ok(env(self.old_object(CENTRAL)?, "ENABLE_SSL") != Some("true"))
     }
 
     /// One of Kube-OVN's objects.

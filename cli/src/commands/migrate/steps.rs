@@ -9,6 +9,7 @@ use super::order::Order;
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Step {
     PrepareNodes,
+    CloseDatabases,
     RemoveRelease,
     RemoveLeftovers,
     StopController,
@@ -18,6 +19,7 @@ pub(super) enum Step {
     StartController,
     SwitchNodes,
     ReplaceDatabases,
+    RequireTls,
     CleanUp,
 }
 
@@ -28,6 +30,7 @@ pub(super) fn steps(order: &Order) -> Vec<(Step, &'static str)> {
 
     let mut steps = vec![
         (Step::PrepareNodes, "Pulling Weir's image on every node"),
+        (Step::CloseDatabases, "Closing the databases to outside hosts"),
         (Step::RemoveRelease, "Removing Helm's records of the old release"),
         (Step::RemoveLeftovers, "Removing the webhook, pinger, monitor and ovn-ic-controller"),
         (Step::StopController, "Stopping Kube-OVN's controller"),
@@ -40,6 +43,7 @@ pub(super) fn steps(order: &Order) -> Vec<(Step, &'static str)> {
     if nodes_first {
         steps.push((Step::ReplaceDatabases, start_central));
     }
+    steps.push((Step::RequireTls, "Waiting for the databases to require TLS"));
     steps.push((Step::CleanUp, "Cleaning up"));
     steps
 }
@@ -57,11 +61,12 @@ pub(super) enum Undo {
     SwitchNodes,
     RestoreLeftovers,
     RestoreRelease,
+    OpenDatabases,
     CleanUp,
 }
 
 /// Each is needed once the migration has begun the step beside it.
-const UNDO: [(Undo, Step, &str); 10] = [
+const UNDO: [(Undo, Step, &str); 11] = [
     (Undo::CheckCopies, Step::StartDatabases, "Checking the copies of the database files"),
     (Undo::StopController, Step::StartController, "Stopping Weir's controller and removing its finalizers"),
     (Undo::RestoreDatabases, Step::StartDatabases, "Stopping ovn-central and restoring its files"),
@@ -71,6 +76,7 @@ const UNDO: [(Undo, Step, &str); 10] = [
     (Undo::SwitchNodes, Step::SwitchNodes, "Switching the nodes back"),
     (Undo::RestoreLeftovers, Step::RemoveLeftovers, "Restoring the webhook, pinger and monitor"),
     (Undo::RestoreRelease, Step::RemoveRelease, "Restoring Helm's records of the old release"),
+    (Undo::OpenDatabases, Step::CloseDatabases, "Opening the databases as before"),
     (Undo::CleanUp, Step::PrepareNodes, "Cleaning up"),
 ];
 

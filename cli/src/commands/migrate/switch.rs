@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use super::api::Api;
 use super::backup::{Backup, RESOURCES, STATE, State};
 use super::chain::Chain;
-use super::database;
 use super::helper::{self, Helpers};
 use super::installation::{AGENT, CENTRAL, CONTROLLER, LEASE, OVS, OVS_DPDK};
 use super::object::{abridged, app, is_ready, is_workload, items, kind, name, same_program};
@@ -19,11 +18,13 @@ use super::plan::Plan;
 use super::ports::Ports;
 use super::steps::{Step, Undo, steps, undo};
 use super::workloads::{self, NodePods};
+use super::{database, guard};
 use crate::cluster::wait::Progress;
 use crate::cluster::{MetaExt, NodeExt};
 
 /// Defines `save_flows`, whose output Weir's `ovs-ovn` loads when it starts.
 const FLOWS: &str = include_str!("../../../../deploy/scripts/flows.sh");
+const KEEP_CERTIFICATE: &str = include_str!("../../../../deploy/scripts/keep-shared-certificate.sh");
 
 pub(super) struct Switch<'a> {
     pub(super) api: &'a Api<'a>,
@@ -79,6 +80,10 @@ impl<'a> Switch<'a> {
                 }
                 Ok(())
             }
+            Step::CloseDatabases if plan.starts_plain()? => {
+                guard::close(api, plan, &self.helpers(&[])?, &self.saved_resources()?)
+            }
+            Step::CloseDatabases => Ok(()),
             // Helm deletes a release's objects by name, whoever owns them by then, and its post-delete hook
             // removes finalizers. Without the records, it does neither.
             Step::RemoveRelease => api.delete(&plan.release_records),
@@ -107,13 +112,17 @@ impl<'a> Switch<'a> {
                 self.switch_nodes(&daemon_sets, &self.helpers(&[])?, |pods, outdated| {
                     let (switches, agents): (Vec<_>, Vec<_>) =
                         outdated.iter().cloned().partition(|pod| app(pod) != app(daemon_sets[1]));
-                    switches.iter().for_each(|pod| self.save_flows(pod));
+                    for pod in &switches {
+                        self.keep_certificate(pod);
+                        self.save_flows(pod);
+                    }
                     // The switch is slow to stop, and Weir's agent should not set the node up against it.
                     pods.delete(&switches)?;
                     pods.delete(&agents)
                 })
             }
             Step::ReplaceDatabases => self.start_databases(plan.new_object(CENTRAL)?),
+            Step::RequireTls => guard::wait_for_tls(api),
             Step::CleanUp => {
                 api.delete(&plan.old_permissions)?;
                 self.remove_helpers()
@@ -174,6 +183,10 @@ impl<'a> Switch<'a> {
             }
             Undo::RestoreLeftovers => api.apply(&plan.leftovers.iter().rev().cloned().collect::<Vec<_>>()),
             Undo::RestoreRelease => api.apply(&plan.release_records),
+            Undo::OpenDatabases if plan.starts_plain()? => {
+                guard::open(api, plan, &self.helpers(&self.unreachable_nodes()?)?)
+            }
+            Undo::OpenDatabases => Ok(()),
             Undo::CleanUp => {
                 api.delete(&plan.added())?;
                 self.remove_helpers()?;
@@ -261,6 +274,17 @@ impl<'a> Switch<'a> {
         }
         // Restores their update strategies.
         self.api.apply(&Vec::from_iter(daemon_sets.iter().copied().cloned()))
+    }
+
+    /// Lets the new `ovn-controller` follow the databases until the node has its own certificate. One that a rollback has
+    /// left is no longer valid.
+    fn keep_certificate(&self, pod: &Value) {
+        let script = format!("rm -f /run/ovn/chassis.pem\n{KEEP_CERTIFICATE}");
+        if let Err(error) = self.api.exec(name(pod), "openvswitch", &["sh", "-c", &script]) {
+            eprintln!(
+                "warning: failed to keep the certificate, so the node will wait for its own: {error:#}"
+            );
+        }
     }
 
     /// Lets the new Open vSwitch forward before its `ovn-controller` has computed any flows.

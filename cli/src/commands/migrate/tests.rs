@@ -51,6 +51,11 @@ fn plan(found: &Installation) -> Plan {
     Plan::new(found, values::derive(found).unwrap(), "kube-system", "weir").unwrap()
 }
 
+/// What a migration installs in place of a Kube-OVN without TLS.
+pub(crate) fn migrated_objects() -> Vec<Value> {
+    plan(&Installation { serves_admission_policies: true, ..installation(&[("@SSL@", "false")]) }).wanted
+}
+
 fn unsupported(found: &Installation) -> Vec<String> {
     checks::unsupported(found).into_iter().map(|feature| feature.name).collect()
 }
@@ -171,13 +176,6 @@ fn a_secondary_cni_stays_secondary() {
 }
 
 #[test]
-fn the_probe_proxy_stays_on() {
-    let found = installation(&[("--enable-tproxy=false", "--enable-tproxy=True")]);
-    assert!(unsupported(&found).is_empty());
-    assert_eq!(super::values::derive(&found).unwrap()["agent"]["probeProxy"], true);
-}
-
-#[test]
 fn unsupported_objects_are_named() {
     let mut found = installation(&[]);
     found.resources = vec![
@@ -265,9 +263,9 @@ fn overrides_cannot_move_the_databases() {
     let found = installation(&[]);
     let derived = values::derive(&found).unwrap();
     let mut values = derived.clone();
-    values["tls"]["enabled"] = false.into();
+    values["tls"]["secretName"] = "other".into();
     let problems = checks::problems(&found, &derived, &values);
-    assert_eq!(problems, ["--values changes tls.enabled; change it after the migration"]);
+    assert_eq!(problems, ["--values changes tls.secretName; change it after the migration"]);
 }
 
 #[test]
@@ -276,16 +274,10 @@ fn values_follow_the_installation() {
     object(&mut found, "ServiceAccount/ovn")["imagePullSecrets"] = json!([{"name": "registry"}]);
     let values = values::derive(&found).unwrap();
     assert_eq!(values["ovn"], json!({"members": ["192.0.2.1"], "northdThreads": 2}));
-    assert_eq!(values["tls"], json!({"enabled": true, "generate": false, "secretName": "kube-ovn-tls"}));
+    assert_eq!(values["tls"], json!({"secretName": "kube-ovn-tls"}));
     assert_eq!(values["image"], json!({"pullSecrets": ["registry"]}));
     assert_eq!(values["hostPaths"]["ovnData"], "/etc/origin/ovn-data");
     assert_eq!(values["ovs"]["extraEnv"][1], json!({"name": "OVN_REMOTE_PROBE_INTERVAL", "value": "20000"}));
-}
-
-#[test]
-fn without_tls_a_later_upgrade_may_generate_the_secret() {
-    let values = values::derive(&installation(&[("@SSL@", "false")])).unwrap();
-    assert_eq!(values["tls"].get("generate"), None);
 }
 
 /// Weir's programs get each of Kube-OVN's flags once and with its value, except those for logs and the image.
@@ -311,14 +303,10 @@ fn flags_are_carried_over(#[case] edits: &[(&str, &str)]) {
             let expected = match name {
                 "--image=" => vec![&*image],
                 _ if name.starts_with("--log") => vec![],
+                // Weir always does both.
+                "--enable-tproxy=" | "--enable-live-migration-optimize=" => vec![],
                 // The chart passes these only when they are on. In `extraArgs` they would override its values.
-                _ if [
-                    "--enable-tproxy=false",
-                    "--enable-ovn-ipsec=false",
-                    "--non-primary-cni-mode=false",
-                ]
-                .contains(&flag) =>
-                {
+                _ if ["--enable-ovn-ipsec=false", "--non-primary-cni-mode=false"].contains(&flag) => {
                     vec![]
                 }
                 _ => vec![flag],
@@ -357,7 +345,7 @@ fn the_plan_recreates_what_is_immutable() {
 }
 
 #[rstest]
-#[case(true, 6)]
+#[case(true, 8)]
 #[case(false, 0)]
 fn the_admission_policy_is_added_and_rolled_back_where_served(#[case] served: bool, #[case] objects: usize) {
     let plan = plan(&Installation { serves_admission_policies: served, ..installation(&[]) });
@@ -397,6 +385,7 @@ fn a_rollback_undoes_only_what_has_begun() {
             Undo::StartController,
             Undo::RestoreLeftovers,
             Undo::RestoreRelease,
+            Undo::OpenDatabases,
             Undo::CleanUp
         ]
     );
@@ -412,8 +401,8 @@ fn a_rollback_undoes_only_what_has_begun() {
 #[case::rolling("25.03.0", json!({}), true, None)]
 #[case::same_release("26.03.1", json!({}), false, None)]
 #[case::too_old("22.12.3", json!({}), false, Some("no rolling upgrade"))]
-#[case::relays("25.03.0", json!({"ovn": {"relays": 1}}), false, Some("relays"))]
-#[case::certificates("25.03.0", json!({"tls": {"nodeCertificates": true}}), false, Some("node certificates"))]
+#[case::relays("25.03.0", json!({"ovn": {"relays": 1}}), true, None)]
+#[case::encrypted("25.03.0", json!({"ipsec": {"enabled": true}}), false, Some("IPsec"))]
 fn the_nodes_go_first_if_they_can(
     #[case] old: &str,
     #[case] overrides: Value,
@@ -428,8 +417,8 @@ fn the_nodes_go_first_if_they_can(
 
     assert_eq!(releases.order(&plan) == Order::NodesFirst { northd: old.into() }, nodes_first);
     match reason {
-        Some(reason) => assert!(releases.warning(&plan).unwrap().contains(reason)),
-        None => assert_eq!(releases.warning(&plan), None),
+        Some(reason) => assert!(releases.unsupported(&plan).unwrap().consequence.contains(reason)),
+        None => assert!(releases.unsupported(&plan).is_none()),
     }
 }
 

@@ -15,12 +15,14 @@ use crate::cluster::service_links;
 pub(super) const CNI_CONFIGURATION: &str = "01-kube-ovn.conflist";
 
 /// Flags that Weir lacks, refuses or ignores, and those that name Kube-OVN's image or a log directory that Weir does not mount.
-const DROPPED_FLAGS: [&str; 11] = [
+const DROPPED_FLAGS: [&str; 13] = [
     "pod-default-fip-type",
     "cert-manager-ipsec-cert",
     "cert-manager-issuer-name",
     "skip-conntrack-dst-cidrs",
     "enable-anp",
+    "enable-live-migration-optimize",
+    "enable-tproxy",
     "image",
     "logtostderr",
     "alsologtostderr",
@@ -86,8 +88,6 @@ pub(super) fn derive(found: &Installation) -> Result<Value> {
     let networking = networking(found, &mut controller, &mut agent)?;
     let ipsec = take_switch("enable-ovn-ipsec", [&mut controller, &mut agent]);
     let kubelet = agent.take("kubelet-dir");
-    let probe_proxy =
-        take_switch("enable-tproxy", [&mut agent]).filter(|_| networking["secondary"].is_null());
     // The chart supplies that file.
     agent.take("cni-conf-file");
     let mut agent = agent.into_arguments();
@@ -110,11 +110,9 @@ pub(super) fn derive(found: &Installation) -> Result<Value> {
             "alwaysRaft": dependents::need_raft(found).then_some(true),
             "northdThreads": number("OVN_NORTHD_N_THREADS", env(&found.central, "OVN_NORTHD_N_THREADS"))?,
         },
-        // Tools that only render the chart cannot see the Secret, and would replace its CA.
-        "tls": {"enabled": found.tls(), "generate": found.tls().then_some(false), "secretName": secret},
+        "tls": {"secretName": secret},
         "networking": networking,
         "ipsec": {"enabled": ipsec},
-        "webhook": {"ordering": find(&found.objects, "ValidatingWebhookConfiguration/kube-ovn-webhook").map(|_| "strict")},
         "hostPaths": {
             "ovnData": host_path(&found.central, "/etc/ovn"),
             "ovsData": host_path(&found.ovs, "/etc/openvswitch"),
@@ -150,7 +148,6 @@ pub(super) fn derive(found: &Installation) -> Result<Value> {
             "extraArgs": controller.into_arguments(),
         },
         "agent": {
-            "probeProxy": probe_proxy,
             "tolerations": pod_spec(&found.agent)["tolerations"],
             "extraArgs": agent,
         },

@@ -34,7 +34,7 @@ harvester:
     - {apiVersion: kubeovn.io/v1, kind: Subnet, metadata: {name: inside}, spec: {gateway: 172.20.10.1}}
     - {apiVersion: kubeovn.io/v1, kind: VpcNatGateway, metadata: {name: nat}, spec: {subnet: inside, lanIp: 172.20.10.1}}
   refused: [gateway-restart, lanIp, managed]
-  values: {/networking/secondary: true, /networking/tunnelType: vxlan, /ovn/alwaysRaft: true, /tls/enabled: false}
+  values: {/networking/secondary: true, /networking/tunnelType: vxlan, /ovn/alwaysRaft: true}
 
 genestack:
   version: v1.15.4
@@ -109,7 +109,7 @@ cozystack:
   workloads:
     - {kind: Deployment, metadata: {name: kube-ovn-plunger}}
   refused: [managed]
-  values: {/ovn/alwaysRaft: true, /ovn/nodeLabel/value: "", /hostPaths/ovnData: /var/lib/ovn, /tls/enabled: true}
+  values: {/ovn/alwaysRaft: true, /ovn/nodeLabel/value: "", /hostPaths/ovnData: /var/lib/ovn}
 
 kubespray:
   version: v1.12.21

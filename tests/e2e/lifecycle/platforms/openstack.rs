@@ -1,8 +1,10 @@
 //! Another system on the same OVN. Its rows have the form of Neutron's, and network namespaces stand in for instances.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, TcpStream};
+use std::process::{Child, Stdio};
+use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, SYSTEM};
 use e2e::exposed::restart;
 use e2e::flow::Flow;
@@ -15,6 +17,7 @@ use lab::demo;
 use lab::images::Binaries;
 use lab::plan::Family;
 use lab::progress::{say, step};
+use lab::run::command;
 use lab::state::Node;
 use serde_json::{Value, json};
 
@@ -57,33 +60,47 @@ fn foreign_state(cluster: &Cluster, node: &Node) -> Result<String> {
     Ok(cluster.in_central(&["sh", "-ec", rows])? + &cluster.in_switch(node, &["sh", "-ec", switch])?)
 }
 
-/// A pod's connection to the northbound database.
-struct Client(std::net::TcpStream);
+/// A pod's connection to the northbound database, with the certificate of the Secret.
+struct Client(Child);
 
 impl Client {
     fn connect(cluster: &Cluster, pod: &PodView, server: IpAddr) -> Result<Self> {
-        let limit = std::time::Duration::from_secs(5);
         let host = Host::pod(cluster, pod)?;
-        let stream = eventually(&format!("{} to connect to {server}", pod.name), || {
-            host.run(|| Ok(std::net::TcpStream::connect_timeout(&(server, 6641).into(), limit)?))
+        eventually(&format!("{} to connect to {server}", pod.name), || {
+            host.run(|| Ok(TcpStream::connect_timeout(&(server, 6641).into(), Duration::from_secs(5))?))
         })?;
-        stream.set_read_timeout(Some(limit))?;
-        Ok(Self(stream))
+
+        let identity = cluster.lab.path("run/database-client.pem");
+        std::fs::write(&identity, cluster.in_central(&["cat", "/var/run/tls/cert", "/var/run/tls/key"])?)?;
+        let mut openssl =
+            command("openssl", ["s_client", "-quiet", "-connect", &format!("{server}:6641"), "-cert"]);
+        openssl.arg(identity).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
+        Ok(Self(host.run(|| Ok(openssl.spawn()?))?))
     }
 
-    fn transact(&self, operation: Value) -> Result<()> {
+    fn transact(&mut self, operation: Value) -> Result<()> {
+        let (input, output) =
+            self.0.stdin.as_mut().zip(self.0.stdout.as_mut()).context("openssl has no pipes")?;
         serde_json::to_writer(
-            &self.0,
+            input,
             &json!({"id": 1, "method": "transact", "params": ["OVN_Northbound", operation]}),
         )?;
+
         let mut messages =
-            serde_json::Deserializer::from_reader(&self.0).into_iter::<Value>().map_while(Result::ok);
+            serde_json::Deserializer::from_reader(output).into_iter::<Value>().map_while(Result::ok);
         let reply = messages.find(|message| message["id"] == 1).unwrap_or_default();
         ensure!(
             reply["result"][0].is_object() && reply["result"][0]["error"].is_null(),
             "the reply is {reply}"
         );
         Ok(())
+    }
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
     }
 }
 
@@ -107,7 +124,7 @@ fn only_listed_namespaces_use_the_databases(cluster: &Cluster) -> Result<()> {
     for (pod, server) in [(&near, service), (&near, member), (&far, member)] {
         Client::connect(cluster, pod, server)?;
     }
-    let client = Client::connect(cluster, &far, service)?;
+    let mut client = Client::connect(cluster, &far, service)?;
     blocked(cluster, &other.source(), &[service, member], 6641)?;
 
     client.transact(json!({"op": "insert", "table": "Logical_Router", "row": {"name": "neutron-r2"}}))?;
@@ -148,9 +165,11 @@ fn foreign_rows_bridges_and_instances_survive() -> Result<()> {
             };
 
             let refusal = format!("{:#}", super::migrate(cluster, json!({}), &["--no-preview"]).unwrap_err());
-            ensure!(refusal.contains("--allow database-clients,service-accounts"), "{refusal}");
+            ensure!(refusal.contains("--allow database-clients,database-tls,service-accounts"), "{refusal}");
             let values = json!({"ovn": {"clientNamespaces": ["openstack", "neutron"]}});
-            survive(&|| super::migrate(cluster, values.clone(), &["--apply", "--allow=service-accounts"]))?;
+            survive(&|| {
+                super::migrate(cluster, values.clone(), &["--apply", "--allow=database-tls,service-accounts"])
+            })?;
             cluster.in_switch(
                 &node,
                 &["ovs-vsctl", "--db=tcp:127.0.0.1:6640", "--timeout=10", "br-exists", "br-ex"],
