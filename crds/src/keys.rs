@@ -263,6 +263,11 @@ keys! {
     HOST_NETWORKS = "host_networks";
     /// Written on Node: The size of its conntrack table, of which [each tenant gets a share](../tasks/tenants.md#connections).
     CONNTRACK_SIZE = "conntrack_size";
+    /// Written on Node: The release of its Open vSwitch.
+    OVS_VERSION = "ovs_version";
+    /// Written on StatefulSet, Deployment: The gateway's pods keep their image until [`weir upgrade`](../operations/upgrade.md#gateways)
+    /// removes this.
+    AWAITS_UPGRADE = "awaits_upgrade";
     /// Written on Node: The state of its [encrypted tunnels](../tasks/encryption.md), as JSON.
     IPSEC = "ipsec";
     /// Set on Secret `ovn-ipsec-ca`: Asks for a new CA for [IPsec](../tasks/encryption.md).

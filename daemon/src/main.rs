@@ -15,11 +15,14 @@ struct Arguments {
     /// For ovs-ovn, after ovs-vswitchd has ended: return this address from the tunnel bridge to its NIC, and exit.
     #[arg(long, value_name = "IP", hide = true)]
     release_tunnel_nic: Option<std::net::IpAddr>,
+    /// For `weir upgrade`: only answer probes while the daemon is replaced, and create this file once that would work.
+    #[arg(long, value_name = "FILE", hide = true)]
+    stand_by: Option<std::path::PathBuf>,
 }
 
 fn main() -> ExitCode {
     daemon::host::sys::bound_heap();
-    let Arguments { flags, options, release_tunnel_nic } = Arguments::parse();
+    let Arguments { flags, options, release_tunnel_nic, stand_by } = Arguments::parse();
     daemon::telemetry::logs::start_with(&flags, &options);
     runtime::process::raise_file_limit();
     let check = flags.check;
@@ -37,6 +40,8 @@ fn main() -> ExitCode {
             .and_then(|runtime| {
                 if let Some(address) = release_tunnel_nic {
                     runtime.block_on(daemon::run::release_tunnel_nic(flags, address))
+                } else if let Some(ready_file) = stand_by {
+                    runtime.block_on(daemon::run::stand_by(flags, &ready_file))
                 } else if check {
                     runtime.block_on(daemon::run::check(flags))
                 } else {

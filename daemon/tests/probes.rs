@@ -67,7 +67,7 @@ async fn probes_reach_only_the_pod_that_expects_them_and_only_with_the_flag() {
     let machine = TestNode::boot().await;
     let node = &machine.namespace;
     // With the proxy on, the second of these pods would not start.
-    let daemon = machine.start_daemon();
+    let daemon = machine.start_daemon_with(&["--enable-tproxy=false"]);
     machine.wait_ready().await;
     let hook = json!({"preStop": {"httpGet": {"port": 80, "path": "/stop"}}});
     let red = json!({"livenessProbe": {"grpc": {"port": 80}}, "startupProbe": {"tcpSocket": {"port": 81}}, "lifecycle": hook});
@@ -77,7 +77,7 @@ async fn probes_reach_only_the_pod_that_expects_them_and_only_with_the_flag() {
     let warnings = || machine.api.reasons().iter().filter(|reason| *reason == "ProbeUnreachable").count();
     until(&machine, "both warnings about the flag", async || warnings() == 2).await;
     drop(daemon);
-    let daemon = machine.start_daemon_with(&["--enable-tproxy"]);
+    let daemon = machine.start_daemon();
 
     for ip in ADDRESSES {
         until(&machine, "the rules", async || ask(node, ip, 80, GRPC) == Ok(red.clone())).await;
@@ -117,12 +117,12 @@ async fn probes_reach_only_the_pod_that_expects_them_and_only_with_the_flag() {
     let before = warnings();
     drop(daemon);
     assert!(has_rules());
-    let daemon = machine.start_daemon();
+    let daemon = machine.start_daemon_with(&["--enable-tproxy=false"]);
     until(&machine, "the rules to go", async || !has_rules()).await;
     until(&machine, "a warning about the flag", async || warnings() > before).await;
 
     drop(daemon);
-    let daemon = machine.start_daemon_with(&["--enable-tproxy"]);
+    let daemon = machine.start_daemon();
     until(&machine, "the proxy", async || ask(node, ADDRESSES[0], 80, GRPC) == Ok(red.clone())).await;
     drop(daemon);
     let (cleaned, output) = machine.run_daemon("--cleanup");
@@ -130,9 +130,33 @@ async fn probes_reach_only_the_pod_that_expects_them_and_only_with_the_flag() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_standby_answers_while_the_daemon_is_replaced() {
+    let machine = TestNode::boot().await;
+    let daemon = machine.start_daemon();
+    machine.wait_ready().await;
+    let (pod, _inside) = start(&machine, 1, json!({"livenessProbe": {"grpc": {"port": 80}}})).await;
+    let is_answered = async || ask(&machine.namespace, ADDRESSES[0], 80, GRPC) == Ok(pod.clone());
+    until(&machine, "the daemon's proxy", is_answered).await;
+
+    let folder = tempfile::tempdir().unwrap();
+    let ready = folder.path().join("ready");
+    let standby = machine.start_daemon_with(&["--stand-by", ready.to_str().unwrap()]);
+    until(&machine, "the standby", async || ready.exists()).await;
+
+    drop(daemon);
+    until(&machine, "the standby's proxy", is_answered).await;
+
+    let _daemon = machine.start_daemon();
+    machine.wait_ready().await;
+    assert!(is_answered().await);
+    drop(standby);
+    until(&machine, "the new daemon's proxy", is_answered).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_endless_response_is_cut_off() {
     let machine = TestNode::boot().await;
-    let _daemon = machine.start_daemon_with(&["--enable-tproxy"]);
+    let _daemon = machine.start_daemon();
     machine.wait_ready().await;
     let (_, inside) = start(&machine, 1, json!({"livenessProbe": {"grpc": {"port": 81}}})).await;
     let listener = inside.run(|| TcpListener::bind("[::]:81").unwrap()).unwrap();
@@ -192,7 +216,7 @@ fn conflicts(machine: &TestNode) -> Vec<Value> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn equal_probes_go_to_the_pod_that_was_attached_first() {
     let machine = TestNode::boot().await;
-    let daemon = machine.start_daemon();
+    let daemon = machine.start_daemon_with(&["--enable-tproxy=false"]);
     machine.wait_ready().await;
     let probes = json!({
         "startupProbe": {"httpGet": {"port": 80, "scheme": "HTTPS"}},
@@ -212,7 +236,7 @@ async fn equal_probes_go_to_the_pod_that_was_attached_first() {
     until(&machine, "the repair", async || machine.api.reasons().contains(&"PodNetworkRestored".into()))
         .await;
     drop(daemon);
-    let _daemon = machine.start_daemon_with(&["--enable-tproxy"]);
+    let _daemon = machine.start_daemon();
     machine.wait_ready().await;
     machine.add(&older.0).await;
 
@@ -230,7 +254,7 @@ async fn equal_probes_go_to_the_pod_that_was_attached_first() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pod_whose_requests_could_act_on_an_older_pod_does_not_start() {
     let machine = TestNode::boot().await;
-    let _daemon = machine.start_daemon_with(&["--enable-tproxy"]);
+    let _daemon = machine.start_daemon();
     machine.wait_ready().await;
     let (https, grpc) = (json!({"httpGet": {"port": 80, "scheme": "HTTPS"}}), json!({"grpc": {"port": 80}}));
     let hook = json!({"preStop": http(80, "/stop")});
@@ -265,7 +289,7 @@ async fn a_pod_whose_requests_could_act_on_an_older_pod_does_not_start() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn redirects_and_reused_connections_lead_to_no_other_pod() {
     let machine = TestNode::boot().await;
-    let _daemon = machine.start_daemon_with(&["--enable-tproxy"]);
+    let _daemon = machine.start_daemon();
     machine.wait_ready().await;
     let [here, to_80, to_81] = ["/to//login", "/to/http://10.77.0.9/admin", "/to/http://10.77.0.9:81/"];
     let older =
@@ -309,7 +333,7 @@ async fn redirects_and_reused_connections_lead_to_no_other_pod() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_known_kubelet_only_declared_requests_and_their_redirects_pass() {
     let machine = TestNode::boot().await;
-    let _daemon = machine.start_daemon_with(&["--enable-tproxy"]);
+    let _daemon = machine.start_daemon();
     machine.wait_ready().await;
     let probes = json!({
         "readinessProbe": http(80, "/ready"), "livenessProbe": http(80, "/to//login"), "startupProbe": http(80, "/a b#c"),
@@ -348,7 +372,7 @@ async fn only_the_process_that_serves_the_kubelets_port_is_relayed() {
     let status = json!({"status": {"daemonEndpoints": {"kubeletEndpoint": {"Port": 10255}}}});
     machine.api.edit("nodes", "", "n1", &status);
     let listen = |address: &'static str| node.run(move || TcpListener::bind(address).unwrap()).unwrap();
-    let _daemon = machine.start_daemon_with(&["--enable-tproxy"]);
+    let _daemon = machine.start_daemon();
     machine.wait_ready().await;
     let (add, inside) = create(&machine, 1, json!({"readinessProbe": http(80, "/ready")}));
     machine.add(&add).await;

@@ -34,7 +34,15 @@ impl Cluster {
 impl Connection<'_> {
     /// The objects of a kind in Weir's namespace.
     pub(crate) fn api<K: Resource<DynamicType = (), Scope = NamespaceResourceScope>>(&self) -> Api<K> {
-        Api::namespaced(self.client.clone(), self.namespace)
+        self.api_in(self.namespace)
+    }
+
+    /// The same in any namespace.
+    pub(crate) fn api_in<K: Resource<DynamicType = (), Scope = NamespaceResourceScope>>(
+        &self,
+        namespace: &str,
+    ) -> Api<K> {
+        Api::namespaced(self.client.clone(), namespace)
     }
 
     /// The objects of a kind in the whole cluster.

@@ -1,4 +1,4 @@
-//! A temporary DaemonSet that pulls the new image. A node may need its switch to reach the registry.
+//! The temporary DaemonSets that pull the new image. A node may need its switch to reach the registry.
 
 use anyhow::{Context, Result};
 use k8s_openapi::api::apps::v1::DaemonSet;
@@ -11,6 +11,8 @@ use super::workloads::{Name, OVS, OVS_DPDK, SWITCH_PODS};
 use super::{Connection, unless_gone};
 
 pub(crate) const PULL: Name = Name { name: "weir-pull", ..OVS };
+/// It pulls the image before the upgrade begins, and then stands in for the daemons.
+pub(crate) const STANDBY: Name = Name { name: "weir-standby", ..OVS };
 
 /// Creates the DaemonSet, and returns `true`, if any ovs-ovn pod has another image than its template.
 pub(crate) async fn start(connection: &Connection<'_>) -> Result<bool> {
@@ -28,24 +30,36 @@ pub(crate) async fn start(connection: &Connection<'_>) -> Result<bool> {
     if let Some(dpdk) = dpdk {
         pull_also(&mut pod, &json!(dpdk));
     }
+    apply(connection, PULL, &ovs, &pod).await.map(|()| true)
+}
+
+/// Creates or updates a temporary DaemonSet, which Kubernetes deletes with `owner` at the latest.
+pub(crate) async fn apply(
+    connection: &Connection<'_>,
+    name: Name,
+    owner: &DaemonSet,
+    pod: &Value,
+) -> Result<()> {
     let set = json!({
         "apiVersion": "apps/v1",
         "kind": "DaemonSet",
-        "metadata": {"name": PULL.name, "ownerReferences": [ovs.owner_ref(&())]},
+        "metadata": {"name": name.name, "ownerReferences": [owner.owner_ref(&())]},
         "spec": {
-            "selector": {"matchLabels": {"app": PULL.name}},
+            "selector": {"matchLabels": {"app": name.name}},
             "updateStrategy": {"rollingUpdate": {"maxUnavailable": "100%"}},
-            "template": {"metadata": {"labels": {"app": PULL.name}}, "spec": pod},
+            "template": {"metadata": {"labels": {"app": name.name}}, "spec": pod},
         },
     });
-    let applied = api.patch(PULL.name, &PatchParams::apply("weir").force(), &Patch::Apply(set)).await;
-    applied.map(|_| true).with_context(|| format!("failed to create {PULL}"))
+
+    let api = connection.api::<DaemonSet>();
+    let applied = api.patch(name.name, &PatchParams::apply("weir").force(), &Patch::Apply(set)).await;
+    applied.map(drop).with_context(|| format!("failed to create {name}"))
 }
 
-pub(crate) async fn stop(connection: &Connection<'_>) -> Result<()> {
+pub(crate) async fn stop(connection: &Connection<'_>, name: Name) -> Result<()> {
     let api = connection.api::<DaemonSet>();
-    if api.get_metadata_opt(PULL.name).await?.is_some() {
-        unless_gone(api.delete(PULL.name, &DeleteParams::background()).await)?;
+    if api.get_metadata_opt(name.name).await?.is_some() {
+        unless_gone(api.delete(name.name, &DeleteParams::background()).await)?;
     }
     Ok(())
 }

@@ -137,8 +137,8 @@ pub struct Flags {
     /// UDP port of the echo listener.
     #[arg(long, default_value_t = 8101)]
     pub udp_conn_check_port: u16,
-    /// Proxy kubelet probes and HTTP hooks to pods in custom VPCs.
-    #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    /// Proxy kubelet probes and HTTP hooks to pods in custom VPCs. Turn it off only for a kernel without `xt_NFQUEUE` (Kube-OVN: false).
+    #[arg(long, value_parser = go_bool, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub enable_tproxy: bool,
     /// Maximum number of concurrent ovs-vsctl processes (no effect).
     #[arg(long, default_value_t = 100)]
@@ -168,11 +168,11 @@ pub struct Flags {
     /// Comma-separated IPs of the node-local DNS cache; pod traffic to them is not masqueraded.
     #[arg(long, value_parser = parse_addresses, default_value = "")]
     pub node_local_dns_ip: Addresses,
-    /// Node TCP ports to block for pods, such as `6641-6649,10665`; empty blocks none (Weir only).
-    #[arg(long, value_parser = parse_ports, default_value = "6641-6649,7471")]
+    /// Node TCP ports to block for pods besides those of the databases and tunnels, such as `10660-10665` (Weir only).
+    #[arg(long, value_parser = parse_ports, default_value = "")]
     pub refused_tcp_ports: Ports,
-    /// Node UDP ports to block for pods; empty blocks none (Weir only).
-    #[arg(long, value_parser = parse_ports, default_value = "4789,6081")]
+    /// Node UDP ports to block for pods besides those of the tunnels (Weir only).
+    #[arg(long, value_parser = parse_ports, default_value = "")]
     pub refused_udp_ports: Ports,
     /// Clamp the MSS of TCP connections that leave through the tunnel interface to the pod MTU (Weir only).
     #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
@@ -325,7 +325,17 @@ impl Flags {
     /// The nodes' UDP ports that pods may neither reach nor take over. With IPsec, they include those of IKE.
     pub(crate) fn refused_udp(&self) -> Vec<(u16, u16)> {
         let ike: &[_] = if self.enable_ovn_ipsec { &[(500, 500), (4500, 4500)] } else { &[] };
-        [&self.refused_udp_ports.0, ike].concat()
+        self.refused_udp_ports.with(&[&[(4789, 4789), (6081, 6081)], ike].concat())
+    }
+
+    /// The same for TCP: those of the databases, their first relay and STT.
+    pub(crate) fn refused_tcp(&self) -> Vec<(u16, u16)> {
+        self.refused_tcp_ports.with(&[(6641, 6649), (7471, 7471)])
+    }
+
+    /// Beside another plugin, the kubelet probes pods over the primary network.
+    pub(crate) fn proxies_probes(&self) -> bool {
+        self.enable_tproxy && !self.non_primary_cni_mode
     }
 
     /// `POD_IP` as an address.

@@ -81,7 +81,7 @@ const CONTRACT: [(&str, &str); 44] = [
     ("enable-verbose-conn-check", "false"),
     ("tcp-conn-check-port", "8100"),
     ("udp-conn-check-port", "8101"),
-    ("enable-tproxy", "false"),
+    ("enable-tproxy", "true"),
     ("ovs-vsctl-concurrency", "100"),
     ("enable-ovn-ipsec", "false"),
     ("cert-manager-ipsec-cert", "false"),
@@ -178,16 +178,14 @@ fn a_bare_path_is_a_unix_endpoint() {
 #[test]
 fn refused_ports_are_ranges_and_can_be_none() {
     let flags = parse(&["--refused-tcp-ports=1-3, 80", "--refused-udp-ports="]);
-    assert_eq!(flags.refused_tcp_ports.0, [(1, 3), (80, 80)]);
-    assert_eq!(flags.refused_udp(), []);
+    assert_eq!(flags.refused_tcp(), [(1, 3), (80, 80), (6641, 6649), (7471, 7471)]);
+    assert_eq!(flags.refused_udp(), [(4789, 4789), (6081, 6081)], "an empty value opens nothing");
+    assert_eq!(parse(&["--refused-tcp-ports=6641-6656,7471"]).refused_tcp(), [(6641, 6656), (7471, 7471)]);
     let encrypted = parse(&["--enable-ovn-ipsec", "--refused-udp-ports=6081"]);
-    assert_eq!(encrypted.refused_udp(), [(6081, 6081), (500, 500), (4500, 4500)]);
+    assert_eq!(encrypted.refused_udp(), [(500, 500), (4500, 4500), (4789, 4789), (6081, 6081)]);
     let default = crate::gateway::Config::default();
     let flags = parse(&[]);
-    assert_eq!(
-        (flags.refused_tcp_ports.0, flags.refused_udp_ports.0),
-        (default.refused_tcp, default.refused_udp)
-    );
+    assert_eq!((flags.refused_tcp(), flags.refused_udp()), (default.refused_tcp, default.refused_udp));
     for junk in ["x", "0", "70000", "3-1", "1-2-3"] {
         let argument = format!("--refused-tcp-ports={junk}");
         assert!(Flags::try_parse_from(["kube-ovn-daemon", argument.as_str()]).is_err(), "{junk}");

@@ -10,7 +10,7 @@
 //! 3. `OVN-PROBES` of the table `nat` redirects the connection to port 8102 on the loopback address, where the daemon
 //!    relays it.
 //!
-//! The rules are removed when the daemon starts without the flag, and by `--cleanup`. Kube-OVN's tproxy chains are
+//! The rules are removed when the daemon starts with `--enable-tproxy=false`, and by `--cleanup`. Kube-OVN's tproxy chains are
 //! removed too; its routing table 10001 stays and has no effect.
 
 use std::collections::BTreeMap;

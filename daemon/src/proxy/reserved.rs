@@ -57,7 +57,7 @@ impl Reserved {
         Self {
             needed: protected.filter_map(|it| Some(SocketAddr::new(it.ip, it.port?))).collect(),
             nodes: nodes.into_iter().collect(),
-            tcp: [flags.refused_tcp_ports.0.as_slice(), &KUBERNETES].concat(),
+            tcp: [flags.refused_tcp().as_slice(), &KUBERNETES].concat(),
             udp: flags.refused_udp(),
             api_servers,
         }

@@ -5,8 +5,10 @@
 pub mod cleanup;
 pub mod preflight;
 mod services;
+mod standby;
 mod tunnel_nic;
 
+pub use standby::stand_by;
 pub use tunnel_nic::release_tunnel_nic;
 
 use std::io::Write as _;
@@ -192,7 +194,7 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
     );
     plugger.lookup = Some(PodLookup::new(kube.clone()));
     plugger.detect_conflicts = flags.enable_arp_detect_ip_conflict;
-    plugger.probe_proxy = flags.enable_tproxy.then(|| flags.clone());
+    plugger.probe_proxy = flags.proxies_probes().then(|| flags.clone());
     plugger.vhost =
         Some(crate::pod::plug::vhost::Folders::new(&flags.kubelet_dir, &daemons::ovs_folder(&flags)));
     let plugger = Arc::new(plugger);
@@ -355,7 +357,7 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
         addresses: health::addresses(&flags, crds::flows::NODE_PORT),
     };
     tasks.once("flow record collector", records.run(sources));
-    let exit = ExternalPort::new(parts, NetnsDir::of(&flags.netns_dir));
+    let exit = ExternalPort::new(parts.clone(), NetnsDir::of(&flags.netns_dir));
     // Awaited at shutdown, so that it can close its BFD sessions.
     let mut last = Tasks::default();
     last.keep("external port loop", exit.run(changes.subscribe(), cancel.clone()));
@@ -375,8 +377,13 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
     let (node_status, recorder) = (readiness.node.clone(), plugger.recorder.clone());
     tasks.once("MTU monitor", mtu::tell(node_status, mtu_before, recorder, plugger.node.clone()));
     let namespace = flags.env.pod_namespace.clone().unwrap_or_else(|| "kube-system".to_owned());
-    let versions =
-        version::report(plugger.clone(), kube.clone(), namespace, readiness.daemons.clone(), cancel.clone());
+    let versions = version::report(
+        plugger.clone(),
+        kube.clone(),
+        namespace.clone(),
+        readiness.daemons.clone(),
+        cancel.clone(),
+    );
     tasks.keep("OVN version monitor", versions);
     let host_loop = HostLoop {
         flags: flags.clone(),
@@ -395,6 +402,10 @@ pub async fn run_with_options(flags: Flags, options: Options) -> anyhow::Result<
         "database client watch",
         crate::node::database_clients::follow(kube.clone(), options.database_clients, router, publish),
     );
+    if options.node_certificates {
+        let guard = crate::node::database_guard::run(parts, kube.clone(), namespace, clients.clone());
+        tasks.keep("database guard loop", guard);
+    }
     let previous_pods = options.previous_pod_cidrs.to_vec();
     tasks.keep(
         "host network loop",

@@ -16,7 +16,7 @@ namespace:
     resources: [daemonsets, deployments]
     resourceNames: [ovn-central, ovs-ovn, ovs-ovn-dpdk, ovn-ipsec, kube-ovn-controller, kube-ovn-cni, kube-ovn-pinger]
     verbs: [get, patch, delete]
-  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [weir-pull], verbs: [get, delete]}
+  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [weir-pull, weir-standby], verbs: [get, delete]}
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [weir-release-started, weir-release-finished, ovn-databases]

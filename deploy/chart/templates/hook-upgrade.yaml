@@ -8,6 +8,10 @@ and Flux first wait for the OnDelete DaemonSet ovs-ovn to be updated.
 {{- define "weir.upgradeRules" -}}
 cluster:
   - {apiGroups: [""], resources: [nodes], verbs: [list]}
+  # Updates the gateways, which can be in any namespace.
+  - {apiGroups: [apps], resources: [deployments, statefulsets], verbs: [get, list, patch]}
+  - {apiGroups: [apps], resources: [controllerrevisions], verbs: [get]}
+  - {apiGroups: [""], resources: [pods], verbs: [get, patch]}
 namespace:
   - {apiGroups: [""], resources: [pods], verbs: [list, delete]}
   - {apiGroups: [apps], resources: [controllerrevisions, replicasets], verbs: [list]}
@@ -15,9 +19,7 @@ namespace:
     resources: [daemonsets, deployments]
     resourceNames: [ovn-central, ovs-ovn, ovs-ovn-dpdk, kube-ovn-controller, kube-ovn-cni]
     verbs: [get]
-  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [weir-pull], verbs: [get, create, patch, delete]}
-  # Pauses and resumes its rollout.
-  - {apiGroups: [apps], resources: [deployments], resourceNames: [ovn-central], verbs: [patch]}
+  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [weir-pull, weir-standby], verbs: [get, create, patch, delete]}
   - {apiGroups: [""], resources: [configmaps], resourceNames: [ovn-databases], verbs: [get]}
 {{- end }}
 
@@ -42,11 +44,18 @@ namespace:
 {{- $controller := lookup "apps/v1" "Deployment" .Release.Namespace "kube-ovn-controller" }}
 {{- $sameDefaults := contains (include "weir.defaultsAnnotation" .) (dig "metadata" "annotations" dict $controller | toYaml) }}
 {{- $sameImage := and $ovs (eq (first $ovs.spec.template.spec.containers).image (include "weir.image" .)) }}
+{{- $adopts := and .Release.IsInstall $running }}
+{{- /* Any upgrade may restart the daemons, which answer the probes in custom VPCs. */}}
+{{- $hasCustomVpcs := and $sameImage (gt (len (dig "items" list (lookup "kubeovn.io/v1" "Vpc" "" ""))) 1) }}
+{{- $prepares := and .Values.hooks.upgrade (not $adopts) (or (not $sameImage) $hasCustomVpcs) }}
 
 {{- /* The check runs even without hooks.upgrade, and before an install that adopts a running cluster. */}}
-{{- if or (not $sameDefaults) (and .Values.hooks.upgrade (not $sameImage)) }}
-{{- $adopts := and .Release.IsInstall $running }}
-{{- $args := list "upgrade" (ternary "--prepare" "--check" (and .Values.hooks.upgrade (not $adopts) (not $sameImage))) }}
+{{- if or (not $sameDefaults) $prepares }}
+{{- $args := list "upgrade" "--check" }}
+{{- if $prepares }}
+{{- $args = list "upgrade" "--prepare" (print "--image=" (include "weir.image" .)) }}
+{{- range .Values.image.pullSecrets }}{{ $args = append $args (print "--pull-secret=" .) }}{{ end }}
+{{- end }}
 {{- with include "weir.commaList" .Values.hooks.allow }}
 {{- $args = append $args (print "--allow=" .) }}
 {{- end }}

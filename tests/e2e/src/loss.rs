@@ -13,6 +13,9 @@ use crate::cluster::{Cluster, PATIENCE, SYSTEM};
 pub fn controller_elsewhere(cluster: &Cluster, doomed: &Node) -> Result<()> {
     let pods = cluster.system_pods("kube-ovn-controller")?;
     if pods.iter().any(|pod| api::text(pod, "/spec/nodeName") == doomed.name) {
+        // The chart keeps it on the members, and most labs have only one.
+        let anywhere = r#"{"spec": {"template": {"spec": {"nodeSelector": {"kube-ovn/role": null}}}}}"#;
+        cluster.kubectl(&["-n", SYSTEM, "patch", "deployment/kube-ovn-controller", "-p", anywhere])?;
         cluster.kubectl(&["cordon", &doomed.name])?;
         let moved = cluster
             .kubectl(&["-n", SYSTEM, "delete", "pod", "-l", "app=kube-ovn-controller"])

@@ -20,7 +20,7 @@ const PAGE: u32 = 50;
 /// The objects of an installation, split into CRDs and the rest. Their names depend on no value.
 fn manifests(namespace: &str) -> Result<(Vec<DynamicObject>, Vec<DynamicObject>)> {
     let values = json!({"ovn": {"members": ["192.0.2.1"]}, "monitoring": {"enabled": true},
-        "speaker": {"enabled": true, "args": [""]}, "tls": {"nodeCertificates": true}, "ipsec": {"enabled": true},
+        "speaker": {"enabled": true, "args": [""]}, "ipsec": {"enabled": true},
         "flows": {"enabled": true},
         "interconnection": {"server": {"enabled": true}, "globalServices": {"enabled": true}}});
     let rendered = crate::manifests::objects(&values, namespace)?;

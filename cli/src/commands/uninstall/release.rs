@@ -28,7 +28,9 @@ pub(super) async fn has_failed(installation: &Installation<'_>) -> Result<bool> 
 
 /// Leaves Open vSwitch running without its DaemonSet. The next installation adopts the pods.
 pub(super) async fn keep_network(installation: &Installation<'_>) -> Result<()> {
-    pull::stop(installation.connection).await?;
+    for name in [pull::PULL, pull::STANDBY] {
+        pull::stop(installation.connection, name).await?;
+    }
     let api = installation.connection.api::<DaemonSet>();
     for name in [OVS.name, OVS_DPDK.name] {
         unless_gone(api.delete(name, &DeleteParams::orphan()).await)

@@ -1,34 +1,42 @@
-//! `weir upgrade`: finishes an upgrade.
+//! `weir upgrade`: prepares an upgrade, applies its manifests unless Helm does, and finishes it.
 //!
 //! ovn-controller keeps its flows while ovn-northd has another version, so the databases go first and the nodes follow,
 //! unless [`order`] has chosen the reverse.
 //! All state is in the API server: the command can be repeated, and two runs can overlap.
 
-mod order;
+mod gateways;
+pub(super) mod order;
 mod plan;
+mod standby;
 mod state;
 
 use std::num::NonZeroUsize;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use crds::databases;
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{DeleteParams, Preconditions};
+use kube::ResourceExt;
+use kube::api::{DeleteParams, ListParams, Preconditions};
+use serde_json::json;
 
 use self::plan::Step;
+use self::standby::Image;
 use self::state::{PodState, Workload};
 use crate::changes::{self, Allow};
 use crate::cluster::wait::{self, Progress};
 use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, Name, switches};
 use crate::cluster::{Cluster, Connection, pull};
 use crate::util::output::say;
+use crate::yaml;
 
 /// Options of `upgrade`.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Run it with --prepare, apply the new manifests, and run it again without. The chart does both \
-    with `helm upgrade`."
+    after_help = "Without Helm, give it the new manifests:\n  weir manifests ... | weir upgrade -f -\n\n\
+    Without -f, it finishes an upgrade whose manifests are applied. The chart runs it with `helm upgrade`."
 )]
 pub(crate) struct Options {
     /// Print what would be restarted, and change nothing
@@ -37,9 +45,18 @@ pub(crate) struct Options {
     /// Only list the objects whose traffic this release would change, and fail unless --allow accepts each change
     #[arg(long, conflicts_with_all = ["dry_run", "prepare"])]
     check: bool,
-    /// Run this before applying the new manifests: it does --check, and lets the nodes go first if OVN supports that
-    #[arg(long, value_name = "OVN_VERSION", conflicts_with = "dry_run")]
+    /// Check the cluster, pull the image, apply these manifests and finish the upgrade; - is standard input
+    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["dry_run", "check", "prepare"])]
+    filename: Option<PathBuf>,
+    /// For the chart's hook: do only what comes before the manifests are applied
+    #[arg(long, value_name = "OVN_VERSION", conflicts_with = "dry_run", hide = true)]
     prepare: Option<Option<String>>,
+    /// The new image
+    #[arg(long, requires = "prepare", hide = true)]
+    image: Option<String>,
+    /// A Secret that it needs; may be repeated
+    #[arg(long, requires = "image", hide = true)]
+    pull_secret: Vec<String>,
     #[command(flatten)]
     allow: Allow,
     #[command(flatten)]
@@ -71,34 +88,49 @@ impl Default for Pace {
 }
 
 pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
+    let read = |file: &PathBuf| {
+        yaml::read_objects(file).with_context(|| format!("failed to read {}", file.display()))
+    };
+    let manifests = options.filename.as_ref().map(read).transpose()?;
+
     cluster.connect(async |connection| {
-        let pace = &options.pace;
+        let Options { allow, pace, .. } = options;
         if options.check {
-            changes::check(connection, &options.allow).await?;
+            changes::check(connection, allow).await?;
             say("the upgrade may proceed");
             return Ok(());
-        }
-        if let Some(version) = &options.prepare {
-            changes::check(connection, &options.allow).await?;
-            return order::prepare(connection, version.as_deref()).await;
-        }
-        if options.dry_run {
-            eprint!("{}", options.allow.describe(&changes::of_running_release(connection).await?));
         }
 
         let nodes = connection.nodes().await?;
         if let Some(unknown) = pace.skip_node.iter().find(|node| !nodes.contains_key(*node)) {
             anyhow::bail!("--skip-node: there is no node {unknown}");
         }
-        match options.dry_run {
-            true => Rollout { connection, pace }.preview().await,
-            false => finish(connection, pace).await,
+
+        let rollout = Rollout { connection, pace };
+        if let Some(version) = &options.prepare {
+            let image =
+                options.image.clone().map(|name| Image { name, pull_secrets: options.pull_secret.clone() });
+            return rollout.prepare(image.as_ref(), version.as_deref(), allow).await;
         }
+        if options.dry_run {
+            eprint!("{}", allow.describe(&changes::of_running_release(connection).await?));
+            return rollout.preview().await;
+        }
+
+        if let Some(objects) = &manifests {
+            rollout.prepare(Some(&Image::of(objects)?), None, allow).await?;
+            let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
+            // A conflict with whoever installed Weir would leave the release half applied.
+            let apply = ["apply", "--server-side", "--force-conflicts", "--filename=-"];
+            cluster.pipe(&apply, list.to_string().as_bytes())?;
+            say("applied the manifests");
+        }
+        finish(connection, pace).await
     })?;
     Ok(ExitCode::SUCCESS)
 }
 
-/// Restarts Open vSwitch before or after ovn-central, then waits for the controller and the daemons.
+/// Restarts Open vSwitch before or after ovn-central, waits for the controller, the daemons and TLS, and updates the gateways.
 pub(crate) async fn finish(connection: &Connection<'_>, pace: &Pace) -> Result<()> {
     let rollout = Rollout { connection, pace };
     rollout.pull_image().await?;
@@ -111,7 +143,7 @@ pub(crate) async fn finish(connection: &Connection<'_>, pace: &Pace) -> Result<(
         rollout.wait_rolled_out(switch).await?;
     }
     // Until now, its pods have kept the kubelets from removing the unused image.
-    pull::stop(connection).await?;
+    pull::stop(connection, pull::PULL).await?;
     if nodes_first {
         order::hold(connection, false).await?;
         rollout.wait_rolled_out(CENTRAL).await?;
@@ -122,6 +154,18 @@ pub(crate) async fn finish(connection: &Connection<'_>, pace: &Pace) -> Result<(
         rollout.restart(DAEMON).await?;
     }
     rollout.wait_rolled_out(DAEMON).await?;
+    pull::stop(connection, pull::STANDBY).await?;
+
+    rollout.wait_for_tls().await?;
+    for gateway in gateways::held(connection).await? {
+        say(format!("updating the gateway {gateway}"));
+        let updated = gateway.update(connection, pace.timeout).await;
+        updated.with_context(|| {
+            format!(
+                "{gateway} has not recovered, so no further gateway was updated; run `weir upgrade` to go on"
+            )
+        })?;
+    }
     say("the upgrade is complete");
     Ok(())
 }
@@ -134,6 +178,62 @@ struct Rollout<'a> {
 impl Rollout<'_> {
     async fn read(&self, name: Name) -> Result<Workload> {
         state::workload(self.connection, name, &self.pace.skip_node).await
+    }
+
+    /// Does what comes before the new manifests are applied. `version` is that of their OVN, if the operator has given it.
+    async fn prepare(&self, image: Option<&Image>, version: Option<&str>, allow: &Allow) -> Result<()> {
+        let connection = self.connection;
+        changes::check(connection, allow).await?;
+
+        let prepared = async {
+            let mut printed = None;
+            if let Some(image) = image
+                && standby::start(connection, image).await?
+            {
+                let check = async || Ok(plan::rolled_out(&self.read(pull::STANDBY).await?));
+                let started = wait::until(pull::STANDBY.name, self.pace.timeout, check).await;
+                started.with_context(|| {
+                    format!("{} does not run on every node, so nothing was changed", image.name)
+                })?;
+                printed = standby::ovn_version(connection, image).await?;
+            }
+
+            let version = version.map_or_else(|| order::version(printed), |given| Ok(given.to_owned()))?;
+            order::choose(connection, &version, allow).await
+        };
+        let prepared = prepared.await;
+        if prepared.is_err() {
+            pull::stop(connection, pull::STANDBY).await?;
+        }
+        prepared
+    }
+
+    /// Waits until the databases require TLS, unless a pod that was left out still needs them plain.
+    async fn wait_for_tls(&self) -> Result<()> {
+        let api = self.connection.api::<Pod>();
+        let check = async || {
+            let pods = api.list(&ListParams::default().labels(databases::PODS)).await?.items;
+            if databases::are_plain(&pods) {
+                return Ok(Progress::Done(false));
+            }
+
+            let is_switching = |pod: &&Pod| {
+                pod.labels().get(databases::TLS_LABEL).is_some_and(|it| it != "true")
+                    && pod.metadata.deletion_timestamp.is_none()
+            };
+            Ok(match pods.iter().find(is_switching) {
+                Some(pod) => Progress::pending(format!("pod {} is switching to TLS", pod.name_any())),
+                None => Progress::Done(true),
+            })
+        };
+
+        if !wait::until(CENTRAL.name, self.pace.timeout, check)
+            .await
+            .context("the databases have not switched to TLS")?
+        {
+            say(format!("{CENTRAL}: the databases do without TLS, since a pod still lacks it"));
+        }
+        Ok(())
     }
 
     async fn preview(&self) -> Result<()> {
@@ -151,6 +251,9 @@ impl Rollout<'_> {
                 Progress::Done(()) => say(format!("{name}: up to date")),
                 Progress::Pending { reason, .. } => say(format!("{name}: would wait: {reason}")),
             }
+        }
+        for gateway in gateways::held(self.connection).await? {
+            say(format!("would update the gateway {gateway}"));
         }
         Ok(())
     }

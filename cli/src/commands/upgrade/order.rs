@@ -1,5 +1,7 @@
 //! Chooses between OVN's two upgrade orders. For the rolling one, ovn-central is paused until the nodes are done.
 
+use std::process::Command;
+
 use anyhow::{Context, Result, ensure};
 use crds::{keys, ovn_release};
 use k8s_openapi::api::apps::v1::Deployment;
@@ -8,29 +10,45 @@ use kube::ResourceExt;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
+use crate::changes::Allow;
 use crate::cluster::Connection;
 use crate::cluster::workloads::CENTRAL;
 use crate::util::output::say;
 
 /// Distinguishes this pause from an operator's own.
 const HELD: &str = "ovn.kubernetes.io/nodes-first";
+/// What `--allow` takes for an upgrade that leaves the waiting nodes behind.
+pub(crate) const DATABASES_FIRST: &str = "databases-first";
 
-/// Runs before the new manifests are applied. Without a version, it asks the OVN of this image.
-pub(super) async fn prepare(connection: &Connection<'_>, version: Option<&str>) -> Result<()> {
-    let new = version.map(str::to_owned).or_else(installed);
-    let new = new
-        .context("failed to run ovn-controller; give the new image's OVN version, as in --prepare=25.03.1")?;
-    ensure!(ovn_release::parse(&new).is_some(), "{new} is not an OVN version, such as 25.03.1");
+/// Runs before the new manifests are applied. `new` is the version of their OVN.
+pub(super) async fn choose(connection: &Connection<'_>, new: &str, allow: &Allow) -> Result<()> {
+    let release =
+        ovn_release::parse(new).with_context(|| format!("{new} is not an OVN version, such as 25.03.1"))?;
     let config = connection.api::<ConfigMap>().get_opt("ovn-databases").await?;
     let old = config.and_then(|config| config.annotations().get(keys::NORTHD_VERSION).cloned());
-    let rolling = old.is_some_and(|old| ovn_release::is_rolling_upgrade(&old, &new));
+    let Some(old) = old.filter(|old| ovn_release::parse(old) != Some(release)) else {
+        say(format!("OVN stays at {new}"));
+        return Ok(());
+    };
+
+    let rolling = ovn_release::is_rolling_upgrade(&old, new);
+    ensure!(
+        rolling || allow.has(DATABASES_FIRST),
+        "nothing was changed, because OVN has no rolling upgrade from {old} to {new}: until its turn, a node would start \
+         no pods and miss all changes; accept that by adding {DATABASES_FIRST} to --allow (with Helm, to hooks.allow)"
+    );
     say(format!("OVN {new}: the {} are upgraded first", if rolling { "nodes" } else { "databases" }));
     hold(connection, rolling).await
 }
 
-fn installed() -> Option<String> {
-    let output = std::process::Command::new("ovn-controller").arg("--version").output().ok()?;
-    String::from_utf8(output.stdout).ok()?.split_whitespace().nth(1).map(str::to_owned)
+/// The version in what `ovn-controller --version` has printed, or else that of this machine's program.
+pub(super) fn version(printed: Option<String>) -> Result<String> {
+    let installed =
+        || String::from_utf8(Command::new("ovn-controller").arg("--version").output().ok()?.stdout).ok();
+    let version =
+        printed.or_else(installed).and_then(|text| text.split_whitespace().nth(1).map(str::to_owned));
+    version
+        .context("the new image's OVN version is unknown; use `weir upgrade --filename` instead of --prepare")
 }
 
 pub(super) async fn is_held(connection: &Connection<'_>) -> Result<bool> {

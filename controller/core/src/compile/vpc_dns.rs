@@ -137,7 +137,7 @@ fn generate(view: &dyn View, dns: &VpcDns, facts: &mut Facts) -> Outcome<String>
         },
     });
 
-    // The rule's health checks stand in for probes, which would need --enable-tproxy.
+    // The rule's health checks stand in for probes, which would need the probe proxy.
     let mount = json!({ "name": "vpc", "mountPath": "/etc/vpc-dns", "readOnly": true });
     let mut container = coredns::container(image, &[mount]);
     container["env"] = env;

@@ -34,6 +34,22 @@ impl NetworkType {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ports(pub Vec<(u16, u16)>);
 
+impl Ports {
+    /// The `fixed` ranges and these, in order and without overlaps, which an nftables set would refuse.
+    pub(super) fn with(&self, fixed: &[(u16, u16)]) -> Vec<(u16, u16)> {
+        let mut all = [fixed, &self.0].concat();
+        all.sort_unstable();
+        all.dedup_by(|next, kept| {
+            let overlaps = next.0 <= kept.1;
+            if overlaps {
+                kept.1 = kept.1.max(next.1);
+            }
+            overlaps
+        });
+        all
+    }
+}
+
 pub(super) fn parse_ports(text: &str) -> Result<Ports, String> {
     let one = |part: &str| {
         let (first, last) = part.split_once('-').unwrap_or((part, part));

@@ -1,4 +1,4 @@
-//! Kubelet probes and HTTP hooks for pods in custom VPCs, which the node cannot reach (`--enable-tproxy`).
+//! Kubelet probes and HTTP hooks for pods in custom VPCs, which the node cannot reach.
 //!
 //! [`proxy`] repeats the kubelet's connections from inside the pod's network namespace, so they never enter OVN. This
 //! file reports the probes that cannot work, and refuses pods whose probes could harm another pod.
@@ -11,13 +11,14 @@ mod request;
 mod targets;
 
 use std::collections::HashSet;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
 use self::kubelet::Kubelet;
-use self::targets::Targets;
+pub(crate) use self::targets::Targets;
 use crate::base::flags::Flags;
 use crate::kube::{EventType, ObjectRef, PodView};
 use crate::pod::plug::desired::DesiredInterface;
@@ -25,6 +26,8 @@ use crate::pod::plug::{PlugError, Plugger, Stage};
 
 /// The minimum interval between checks for warnings, and the pause after a failure of the proxy.
 const PAUSE: Duration = Duration::from_secs(1);
+/// How often the proxy tries for a port that another process has. A SYN in between is lost, and repeated a second later.
+const TAKEOVER: Duration = Duration::from_millis(5);
 
 /// Runs the proxy, if it is enabled, and records warnings until cancelled.
 pub async fn run(plugger: Arc<Plugger>, flags: Arc<Flags>, cancel: CancellationToken) {
@@ -39,29 +42,46 @@ pub(crate) async fn run_with(
     cancel: CancellationToken,
 ) {
     let targets = Targets::new(&plugger, &flags);
+    let warnings = cancel.run_until_cancelled(warn(&plugger, &targets));
+    tokio::join!(serve(&targets, client, &cancel), warnings);
+}
+
+/// Runs the proxy until it is stopped and has finished the open probes. While another process has its port, it waits.
+pub(crate) async fn serve(targets: &Targets<'_>, client: Option<kube::Client>, stop: &CancellationToken) {
+    if !targets.is_proxied() {
+        return stop.cancelled().await;
+    }
+
     let kubelet = Kubelet::default();
     let follow_port = async {
-        if let Some(client) = client.filter(|_| flags.enable_tproxy) {
-            kubelet.follow_port(client, &plugger.node).await;
+        if let Some(client) = client {
+            kubelet.follow_port(client, targets.node).await;
         }
     };
 
-    let serve = async {
-        if !flags.enable_tproxy {
-            return;
-        }
+    let proxy = async {
+        // With incomplete caches it would turn probes away that another process could answer.
+        stop.run_until_cancelled(targets.loaded()).await;
+
         let mut logged = None;
-        loop {
-            let Err(error) = proxy::serve(&targets, &kubelet).await;
+        while !stop.is_cancelled() {
+            let Err(error) = proxy::serve(targets, &kubelet, stop).await else { break };
+            let is_taken =
+                error.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == io::ErrorKind::AddrInUse);
             let error = Some(format!("{error:#}"));
-            if error != logged {
-                tracing::error!(error, "the probe proxy failed, so probes in custom VPCs fail; retrying");
+
+            match is_taken {
+                _ if error == logged => {}
+                true => tracing::info!(error, "another process answers the probes; waiting to take over"),
+                false => {
+                    tracing::error!(error, "the probe proxy failed, so probes in custom VPCs fail; retrying")
+                }
             }
             logged = error;
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(if is_taken { TAKEOVER } else { PAUSE }).await;
         }
     };
-    cancel.run_until_cancelled(async { tokio::join!(follow_port, serve, warn(&plugger, &targets)) }).await;
+    tokio::join!(stop.run_until_cancelled(follow_port), proxy);
 }
 
 /// Refuses a new interface if the kubelet's requests for its pod could act on a pod that is already attached.

@@ -3,20 +3,20 @@
 //! A TCP probe succeeds once the handshake does. Its SYN therefore waits in the queue while the proxy connects to the
 //! pod, and is refused if that fails.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::Context;
-use futures::StreamExt;
 use futures::future::select_all;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use secure::{Slot, Slots};
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use super::declared::Declared;
 use super::kubelet::{Caller, Kubelet};
@@ -46,8 +46,12 @@ struct Proxy<'a> {
     slots: Slots,
 }
 
-/// Serves until a socket fails.
-pub(super) async fn serve(targets: &Targets<'_>, kubelet: &Kubelet) -> anyhow::Result<Infallible> {
+/// Serves until a socket fails or it is stopped. It then frees its port first, and finishes the open probes.
+pub(super) async fn serve(
+    targets: &Targets<'_>,
+    kubelet: &Kubelet,
+    stop: &CancellationToken,
+) -> anyhow::Result<()> {
     let mut listeners = Vec::new();
     for ip in [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()] {
         match TcpListener::bind((ip, PORT)).await {
@@ -57,13 +61,14 @@ pub(super) async fn serve(targets: &Targets<'_>, kubelet: &Kubelet) -> anyhow::R
             Err(error) => return Err(error).context(format!("listen on {}", SocketAddr::new(ip, PORT))),
         }
     }
-    let queue = Queue::bind(PORT).await.with_context(|| format!("bind netfilter queue {PORT}"))?;
+    let queue = bind_queue().await.with_context(|| format!("bind netfilter queue {PORT}"))?;
 
     let slots = Slots::per_client(OPEN_PER_NAMESPACE);
     let proxy = &Proxy { targets, kubelet, declared: Declared::default(), slots };
     let (mut verdicts, mut relays) = (FuturesUnordered::new(), FuturesUnordered::new());
     loop {
         tokio::select! {
+            () = stop.cancelled(), if verdicts.is_empty() => break,
             packet = queue.next() => {
                 let (id, packet) = packet.context("read the netfilter queue")?;
                 verdicts.push(async move { (id, mark(proxy, &packet).await) });
@@ -79,6 +84,27 @@ pub(super) async fn serve(targets: &Targets<'_>, kubelet: &Kubelet) -> anyhow::R
             }
         }
     }
+
+    // The listeners go last, since a successor binds the queue as soon as it has them.
+    drop(queue);
+    for listener in listeners {
+        while let Some(Ok((stream, _))) = listener.accept().now_or_never() {
+            relays.push(relay(proxy, stream));
+        }
+    }
+    let _ = timeout(LINGER, relays.count()).await;
+    Ok(())
+}
+
+/// A process that is exiting can release the port a moment before the queue.
+async fn bind_queue() -> io::Result<Queue> {
+    for _ in 0..20 {
+        match Queue::bind(PORT).await {
+            Ok(queue) => return Ok(queue),
+            Err(_) => tokio::time::sleep(super::TAKEOVER).await,
+        }
+    }
+    Queue::bind(PORT).await
 }
 
 /// The mark for a SYN. One that is no probe gets none, and follows the node's routes.

@@ -10,9 +10,10 @@ use super::overlap::{self, Overlap, REFERER};
 use crate::base::flags::Flags;
 use crate::gateway::prefixes;
 use crate::gateway::probes::is_isolated;
+use crate::host::hostnet::HostNet;
 use crate::host::sys::Namespace;
-use crate::kube::{PodView, Probe, ProbeRequest};
-use crate::ovs::Interface;
+use crate::kube::{Cluster, PodView, Probe, ProbeRequest};
+use crate::ovs::{Interface, Ovs};
 use crate::pod::attachments::pod_of;
 use crate::pod::plug::desired::DesiredInterface;
 use crate::pod::plug::{ATTACHED, IF_NAME, NETNS, Plugger, sandbox};
@@ -72,16 +73,42 @@ pub(super) fn is_doubtful_hook(
 }
 
 /// Looks pods up in the daemon's caches.
-pub(super) struct Targets<'a> {
-    plugger: &'a Plugger,
+pub(crate) struct Targets<'a> {
+    pub(super) node: &'a str,
+    cluster: &'a Cluster,
+    ovs: &'a Ovs,
+    host: &'a HostNet,
     flags: &'a Flags,
     api_server: Option<IpAddr>,
 }
 
 impl<'a> Targets<'a> {
     pub(super) fn new(plugger: &'a Plugger, flags: &'a Flags) -> Self {
+        Self::of(&plugger.node, &plugger.cluster, &plugger.ovs, &plugger.host, flags)
+    }
+
+    pub(crate) fn of(
+        node: &'a str,
+        cluster: &'a Cluster,
+        ovs: &'a Ovs,
+        host: &'a HostNet,
+        flags: &'a Flags,
+    ) -> Self {
         let api_server = std::env::var("KUBERNETES_SERVICE_HOST").ok().and_then(|host| host.parse().ok());
-        Self { plugger, flags, api_server }
+        Self { node, cluster, ovs, host, flags, api_server }
+    }
+
+    pub(super) fn is_proxied(&self) -> bool {
+        self.flags.proxies_probes()
+    }
+
+    /// Waits until the caches have the node's pods.
+    pub(crate) async fn loaded(&self) {
+        let Cluster { pods, ips, subnets, nodes, .. } = self.cluster;
+        let mut objects = self.cluster.objects();
+        while !(pods.synced() && ips.synced() && subnets.synced() && nodes.synced()) {
+            objects.changed().await;
+        }
     }
 
     /// The pods that are probed at an address, oldest first.
@@ -89,7 +116,7 @@ impl<'a> Targets<'a> {
         let mut found = self.all();
         // Ports outlive their sandboxes when the node reboots.
         let is_gone = |pod: &Target| {
-            matches!(sandbox::of(&pod.interface, &self.plugger.host.namespace), Err(sandbox::Absent::Gone))
+            matches!(sandbox::of(&pod.interface, &self.host.namespace), Err(sandbox::Absent::Gone))
         };
         found.retain(|pod| pod.addresses.contains(&ip) && !is_gone(pod));
         if !found.is_empty() && self.other_use(ip).is_some() {
@@ -104,7 +131,7 @@ impl<'a> Targets<'a> {
             let mut addresses = interface.external_id("ip").unwrap_or_default().split(',');
             interface.external_id(NETNS).is_some() && addresses.any(|text| text.parse() == Ok(ip))
         };
-        self.plugger.ovs.view().interfaces().filter(has_it).count() > 1
+        self.ovs.view().interfaces().filter(has_it).count() > 1
     }
 
     /// Where the probes of a pod that is being attached could harm another pod.
@@ -123,20 +150,20 @@ impl<'a> Targets<'a> {
 
     /// The address of a pod that the kubelet probes: the one in the node's primary family.
     fn probed(&self, addresses: &[IpAddr]) -> Option<IpAddr> {
-        let node = self.plugger.cluster.nodes.object(&self.plugger.node.as_str().into());
+        let node = self.cluster.nodes.object(&self.node.into());
         let primary = node.and_then(|node| node.internal_ips.first().map(IpAddr::is_ipv4));
         addresses.iter().find(|ip| Some(ip.is_ipv4()) == primary).or(addresses.first()).copied()
     }
 
     /// A pod's network namespace, unless it is gone.
     pub(super) fn namespace(&self, pod: &Target) -> Option<Namespace> {
-        sandbox::of(&pod.interface, &self.plugger.host.namespace).ok()
+        sandbox::of(&pod.interface, &self.host.namespace).ok()
     }
 
     /// All pods, oldest first. Ages, addresses and subnets come from ports and IP objects, because pod authors can write
     /// annotations, and can create a pod long before they choose its node and address.
     fn all(&self) -> Vec<Target> {
-        let (cluster, view) = (&self.plugger.cluster, self.plugger.ovs.view());
+        let (cluster, view) = (self.cluster, self.ovs.view());
         let pods = cluster.pods.get();
         let target = |interface: Interface| {
             interface.external_id(NETNS)?;
@@ -169,7 +196,7 @@ impl<'a> Targets<'a> {
 
     /// What else the node reaches at an address. A pod must not take such connections over.
     fn other_use(&self, ip: IpAddr) -> Option<String> {
-        let cluster = &self.plugger.cluster;
+        let cluster = self.cluster;
         let within = |cidrs: &str| prefixes(cidrs).iter().any(|cidr| cidr.contains(&ip));
         let (subnets, services) = (cluster.subnets.get().objects, cluster.service_cidrs.get().objects);
         let mut reachable =
@@ -195,9 +222,9 @@ impl<'a> Targets<'a> {
         for target in &all {
             let Some(ip) = self.probed(&target.addresses) else { continue };
             let mut warn = |reason, message| warnings.push((target.pod.clone(), reason, message));
-            if !self.flags.enable_tproxy {
+            if !self.is_proxied() {
                 let message = "The kubelet cannot reach a pod in a custom VPC, so its HTTP, TCP and gRPC probes and \
-                    HTTP hooks fail. Set the chart value agent.probeProxy (--enable-tproxy), or use exec probes";
+                    HTTP hooks fail. Remove --enable-tproxy=false from the daemon, or use exec probes";
                 warn("ProbeUnreachable", message.to_owned());
             } else if let Some(other) = self.other_use(ip) {
                 let message = format!(

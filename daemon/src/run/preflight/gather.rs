@@ -96,7 +96,7 @@ pub(super) fn read_configurations(folder: &Path) -> Vec<String> {
 }
 
 fn describe(view: &View) -> Switch {
-    let version = view.root().and_then(|root| root.get("ovs_version")?.single()?.as_str().map(str::to_owned));
+    let version = view.version().map(str::to_owned);
     let lacks = COLUMNS.iter().filter(|(table, column)| !view.has_column(table, column));
     Switch {
         version,

@@ -18,7 +18,7 @@ use crate::compile::report::{self, Outcome, found, invalid};
 use crate::compile::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
-use crate::model::watched::{ConfigMap, Meta, Nad, NadKind};
+use crate::model::watched::{ConfigMap, Meta, Nad, NadKind, Object};
 
 /// The API server's limit on the data of a ConfigMap.
 const MAX_CONFIG: usize = 1 << 20;
@@ -233,17 +233,40 @@ impl<'a> Workload<'a> {
         for (key, value) in labels.as_object().into_iter().flatten() {
             self.template["metadata"]["labels"][key] = value.clone();
         }
-        let mut spec =
-            json!({ "replicas": replicas, "selector": { "matchLabels": labels }, "template": self.template });
+        let mut spec = json!({ "replicas": replicas, "selector": { "matchLabels": labels }, "template": self.template.take() });
         match self.object.kind {
             // Lets an update replace a pod that never became ready.
             Kind::StatefulSet => spec["podManagementPolicy"] = "Parallel".into(),
             // There may be no address or node for another pod.
             _ => spec["strategy"] = json!({ "rollingUpdate": { "maxSurge": 0, "maxUnavailable": 1 } }),
         }
-        generated.apply(facts, self.object, json!({ "metadata": { "labels": labels }, "spec": spec }))?;
+
+        let mut metadata = json!({ "labels": labels });
+        if self.awaits_upgrade() {
+            metadata["annotations"][keys::AWAITS_UPGRADE] = self.owner.generation.to_string().into();
+            match self.object.kind {
+                Kind::StatefulSet => {
+                    spec["updateStrategy"] = json!({ "rollingUpdate": { "partition": replicas } })
+                }
+                _ => spec["paused"] = true.into(),
+            }
+        }
+
+        generated.apply(facts, self.object, json!({ "metadata": metadata, "spec": spec }))?;
         generated.prune(facts);
         Ok(())
+    }
+
+    /// Whether the pods stay although the template has a new image, so that `weir upgrade` can take the gateways in turn.
+    /// That ends early if the gateway is edited, or has no ready pod to lose.
+    fn awaits_upgrade(&self) -> bool {
+        let Some(Object::Workload(_, stored)) = self.view.stores().object(&self.object) else { return false };
+        let has_other_image = *stored.image != *self.containers.image;
+        let held_at = stored.meta.annotations.get(keys::AWAITS_UPGRADE);
+        let is_held = held_at.is_some_and(|generation| generation.parse() == Ok(self.owner.generation));
+
+        let pods = generated::pods(self.view, &self.object.namespace, self.owner);
+        (has_other_image || is_held) && pods.iter().any(|pod| pod.ready)
     }
 }
 

@@ -96,9 +96,7 @@ pub(super) fn serve(
     configured?;
     generated.apply(facts, object.clone(), workload::deployment(link, dns, &object.name))?;
     if servers.is_empty() {
-        return pending(format!(
-            "its DNS server, {object}, has no ready pod yet; it needs the chart value tenantNetworks.enabled"
-        ));
+        return pending(format!("its DNS server, {object}, has no ready pod yet; see its events"));
     }
     Ok(())
 }

@@ -119,6 +119,48 @@ fn rules_reach_the_gateways_configuration() {
     assert_eq!((bench.api.get(&eip), bench.api.get(&qos)), (None, None));
 }
 
+/// A running gateway, after the controller has restarted with a new image.
+fn upgraded(replicas: u32) -> (Bench, ObjectRef) {
+    let mut bench = tenant();
+    let gateway = nat_gateway(&mut bench);
+    change(&mut bench, &gateway, json!({ "replicas": replicas, "internalSubnets": ["inside"] }));
+
+    let workload = system(if replicas > 1 { Kind::Deployment } else { Kind::StatefulSet }, "vpc-nat-gw-gw");
+    start(&mut bench, &workload, "vpc-nat-gw-gw-0", "n-1");
+    assert!(!is_held(&bench, &workload));
+    crate::tests::golden::restart_with(&mut bench, |config| config.image = "weir:next".into());
+    (bench, workload)
+}
+
+fn is_held(bench: &Bench, workload: &ObjectRef) -> bool {
+    let spec = &bench.api.get(workload).unwrap()["spec"];
+    let holds_pods = spec["paused"] == true || spec["updateStrategy"]["rollingUpdate"]["partition"] == 1;
+    assert_eq!(bench.api.annotation(workload, keys::AWAITS_UPGRADE).is_some(), holds_pods);
+    holds_pods
+}
+
+#[rstest::rstest]
+fn a_new_image_waits_for_the_gateways_turn(#[values(1, 2)] replicas: u32) {
+    let (mut bench, workload) = upgraded(replicas);
+    let template = &bench.api.get(&workload).unwrap()["spec"]["template"];
+    assert_eq!(template["spec"]["containers"][0]["image"], "weir:next");
+    assert!(is_held(&bench, &workload));
+
+    edit(&mut bench, &workload, json!({ "metadata": { "annotations": { keys::AWAITS_UPGRADE: null } } }));
+    assert!(!is_held(&bench, &workload));
+}
+
+#[test]
+fn an_edited_or_unready_gateway_does_not_wait() {
+    let (mut bench, workload) = upgraded(1);
+    change(&mut bench, &cluster(Kind::VpcNatGateway, "gw"), json!({ "lanIp": "10.50.0.253" }));
+    assert!(!is_held(&bench, &workload));
+
+    let (mut bench, workload) = upgraded(1);
+    set_ready(&mut bench, &system(Kind::Pod, "vpc-nat-gw-gw-0"), "False");
+    assert!(!is_held(&bench, &workload));
+}
+
 #[test]
 fn a_deleted_gateway_works_until_its_last_eip_is_gone() {
     let mut bench = tenant();
