@@ -36,7 +36,7 @@ ovn:
   # Namespaces whose pods may connect to the databases, such as OpenStack's. Those pods control the whole network.
   clientNamespaces: []
   # Relays of the southbound database on each member, up to 8. They serve the nodes, on ports 6649 and up.
-  # With node certificates there is at least one.
+  # There is always at least one.
   relays: 0
   # Keep the databases in this PersistentVolumeClaim. One pod then serves them, on any of the members.
   volume:
@@ -52,7 +52,7 @@ interconnection:
   # Deployment ovn-ic-server: the databases that interconnected clusters share. Enable it in one of them.
   server:
     enabled: false
-    # Require mutual TLS, with the Secret ovn-ic-tls.
+    # Require mutual TLS, with the Secret ovn-ic-tls. Peers that run Kube-OVN may lack it.
     tls: true
   # Deployment weir-global-services: ServiceExports and ServiceImports. Enable it in each cluster.
   globalServices:
@@ -62,18 +62,15 @@ interconnection:
 
 # Mutual TLS on the database and Raft ports.
 tls:
+  # Only for ovn.external, whose servers may lack it. Weir's own databases always use it.
   enabled: true
-  # Create the Secret if it does not exist. An existing one is never changed.
-  generate: true
+  # ovn-central generates this Secret if it is missing, and never changes it.
   secretName: kube-ovn-tls
   # The Secret's keys. With cert-manager they are ca.crt, tls.crt and tls.key.
   keys:
     ca: cacert
     cert: cert
     key: key
-  # Give each node its own certificate, with limited rights, instead of that Secret.
-  # null turns this on when Helm installs Weir, and otherwise keeps what the cluster has.
-  nodeCertificates: null
 
 networking:
   # ipv4, ipv6 or dual. Selects the default of each CIDR that is left empty.
@@ -100,7 +97,7 @@ networking:
     # Names of the ProviderNetwork and Vlan objects.
     providerName: provider
     vlanName: ovn-vlan
-  # geneve or vxlan. stt needs your own image, with OVN 25.03 or older.
+  # geneve or vxlan. stt needs your own image, with OVN 25.03 and Open vSwitch 3.5 or older.
   tunnelType: geneve
   # Experimental: one tunnel port for all peers, which speeds up pod starts among many nodes. Needs OVN 26.03.
   flowBasedTunnels: false
@@ -182,8 +179,6 @@ dpdk:
 
 # Deployment kube-ovn-controller.
 controller:
-  # Ignored: cluster-wide policies are enforced whenever their CRDs exist.
-  adminPolicies: true
   # For these four, null selects the controller's default and 0 means no limit.
   # Estimated OpenFlow flows per object, and per namespace.
   flowBudget: null
@@ -196,9 +191,8 @@ controller:
   # Packets per second sent to ovn-controller.
   controlPlaneRate: null
   # One leads and the others stand by. Defaults to the number of database members.
+  # They run on the members, unless there are more of them: root on a controller's node controls the network.
   replicas: null
-  # With node certificates, controllers run only on the members, unless this is true or there are more replicas.
-  anyNode: false
   resources:
     requests: {cpu: 100m, memory: 100Mi}
   tolerations:
@@ -214,8 +208,6 @@ controller:
 
 # DaemonSet kube-ovn-cni: the node agent.
 agent:
-  # Proxy the kubelet's HTTP, TCP and gRPC probes and HTTP hooks to pods in custom VPCs.
-  probeProxy: false
   # Serve NodePorts, LoadBalancers and the nodes' own clients, so that kube-proxy is not needed. Needs apiServer.host.
   kubeProxyReplacement: false
   # The DNS servers that pods use, for tenants and for policies with domain names. Empty selects the Service labelled k8s-app=kube-dns.
@@ -254,17 +246,10 @@ speaker:
   tolerations:
     - {operator: Exists}
 
-# The ValidatingAdmissionPolicies for restricted namespaces and for nodes.
-admissionPolicy:
-  # null installs them on Kubernetes 1.30 and newer, which have that kind.
-  enabled: null
-
 # Networks that tenants create, within the limits of a TenantNetworkClass.
 tenantNetworks:
-  # Install the account of their DNS servers, and turn on agent.probeProxy.
-  enabled: false
-  # Add a NetworkPolicy that admits queries to those servers. Set it if other policies isolate the release's namespace,
-  # as those of RKE2's CIS profile do.
+  # Add a NetworkPolicy that admits queries to their DNS servers. Set it if other policies isolate the release's
+  # namespace, as those of RKE2's CIS profile do.
   dnsPolicy: false
 
 # Records of allowed and denied connections, for `weir flows` and audit mode.
@@ -277,14 +262,10 @@ flows:
 
 # The admission webhook, which refuses bad objects and keeps pods on the nodes that have their networks.
 webhook:
+  # Turn it off only if the API server can reach neither the nodes nor a Service.
   enabled: true
   # The API server must reach this port on the controllers' nodes.
   port: 10662
-  # The route that is tried first. direct: the API server calls the leading controller's address. service: it calls a Service.
-  route: direct
-  # any: warn about a missing reference, and about deleting an object that is in use. strict: refuse both.
-  # Empty keeps what the cluster's webhook does, and selects any for a new one.
-  ordering: ""
 
 hooks:
   # Run `weir upgrade` with every upgrade and rollback, which restarts Open vSwitch node by node if ovs-ovn changed.

@@ -32,3 +32,6 @@ pub(crate) mod ui;
 pub(crate) mod uninstall;
 pub(crate) mod verify;
 pub(crate) mod watch;
+
+#[cfg(test)]
+mod ways_tests;

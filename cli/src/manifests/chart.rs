@@ -46,9 +46,10 @@ const TEMPLATES: &[(&str, &str)] = templates![
     "webhook.yaml"
 ];
 
-/// Stands in for _cluster.tpl, and assumes a current Kubernetes and an existing installation.
-const CLUSTER: &str = r#"{{ define "weir.servesAdmissionPolicies" }}true{{ end }}
-{{- define "weir.defaultNodeCertificates" }}{{ "" }}{{ end }}"#;
+/// Stands in for _cluster.tpl. Without Helm, the value `admissionPolicy.enabled=false` says that Kubernetes is too old.
+const CLUSTER: &str = r#"{{ define "weir.servesAdmissionPolicies" }}
+{{- if or (not .Values.admissionPolicy) (kindIs "invalid" .Values.admissionPolicy.enabled) .Values.admissionPolicy.enabled }}true{{ end }}
+{{- end }}"#;
 
 /// A static, since `include` calls back into it.
 static PARSED: LazyLock<gotmpl::Result<Template>> = LazyLock::new(|| {

@@ -5,7 +5,7 @@ mod address_tests;
 mod chart;
 mod functions;
 #[cfg(test)]
-mod real;
+pub(crate) mod real;
 mod values;
 
 use anyhow::Result;

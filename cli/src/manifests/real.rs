@@ -14,7 +14,7 @@ fn folder() -> &'static Path {
 }
 
 /// Runs Helm on the chart. Returns its standard output, or its standard error if it fails.
-fn helm(arguments: &[&str], values: &Value) -> Result<String, String> {
+pub(crate) fn helm(arguments: &[&str], values: &Value) -> Result<String, String> {
     helm_on("1.34.4", arguments, values)
 }
 
@@ -23,7 +23,12 @@ fn helm_on(kubernetes: &str, arguments: &[&str], values: &Value) -> Result<Strin
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, values.to_string()).unwrap();
     let mut helm = Command::new(program);
-    helm.args(arguments).arg(folder()).args(["--namespace=net", "--kube-version", kubernetes, "--values"]);
+    helm.args(arguments).arg(folder()).arg("--namespace=net");
+    // An install takes the version from its cluster, or else Helm's own.
+    if arguments[0] != "install" {
+        helm.args(["--kube-version", kubernetes]);
+    }
+    helm.arg("--values");
     let output = helm.arg(file.path()).env("KUBECONFIG", "/dev/null").output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
@@ -85,7 +90,6 @@ fn by_name(objects: Vec<Value>) -> BTreeMap<String, Value> {
     "extraArgs": ["--enable-anp=false", "--cert-manager-ipsec-cert=false", "--skip-conntrack-dst-cidrs=", "--v=1"],
 }}))]
 #[case::ipsec(json!({"ipsec": {"enabled": true, "forceUDP": true}}))]
-#[case::node_certificates(json!({"tls": {"nodeCertificates": true}}))]
 #[case::volume(json!({"ovn": {"members": ["192.0.2.1", "192.0.2.2"], "volume": {"claimName": "a"}}, "monitoring": {"enabled": true}}))]
 #[case::external(json!({"ovn": {"members": [], "external": {"hosts": ["db.example", "fd00::1"], "sbPort": 30642}}}))]
 #[case::interconnection(json!({"interconnection": {"server": {"enabled": true, "tls": false}}}))]
@@ -98,7 +102,6 @@ fn by_name(objects: Vec<Value>) -> BTreeMap<String, Value> {
 }))]
 #[case::monitoring(json!({"monitoring": {"enabled": true, "pingerArgs": ["--interval=9"]}}))]
 #[case::isolation(json!({
-    "admissionPolicy": {"enabled": false},
     "controller": {"vpcNamespaces": "warn", "flowBudget": 0, "namespaceFlowBudget": 20_000_000},
 }))]
 #[ignore = "needs Helm"]
@@ -136,7 +139,6 @@ fn both_render_the_same_objects(#[case] overrides: Value) {
 #[case(json!({"tls": {"secretName": null}}), "secretName")]
 #[case(json!({"controller": {"vpcNamespaces": "off"}}), "/controller/vpcNamespaces")]
 #[case(json!({"controller": {"flowBudget": -1}}), "/controller/flowBudget")]
-#[case(json!({"tls": {"enabled": false, "nodeCertificates": true}}), "needs tls.enabled")]
 #[case(json!({"ovn": {"members": ["192.0.2.300"]}}), r#"ovn.members: "192.0.2.300" is not an IP address"#)]
 #[case(json!({"ovn": {"members": ["fd00::1", "fd00::2", "FD00:0::1"]}}), "has FD00:0::1 twice")]
 #[case(json!({"ovn": {"members": [], "external": {"hosts": ["192.0.2.300"]}}}), "ovn.external.hosts: ")]
@@ -255,11 +257,11 @@ fn assert_same_objects(spelled: &Value, plain: &Value) {
 
 #[rstest]
 #[case("1.29.9", json!({}), 0)]
-#[case("1.30.0-eks-1", json!({}), 6)]
-#[case("1.34.4", json!({"admissionPolicy": {"enabled": false}}), 0)]
-#[case("1.29.9", json!({"admissionPolicy": {"enabled": true}}), 6)]
-// What --reuse-values keeps of a release without the policy.
-#[case("1.34.4", json!({"admissionPolicy": null}), 6)]
+#[case("1.30.0-eks-1", json!({}), 8)]
+// Stored values have no effect.
+#[case("1.34.4", json!({"admissionPolicy": {"enabled": false}}), 8)]
+#[case("1.29.9", json!({"admissionPolicy": {"enabled": true}}), 0)]
+#[case("1.34.4", json!({"admissionPolicy": null}), 8)]
 #[ignore = "needs Helm"]
 fn the_admission_policy_follows_the_cluster(
     #[case] version: &str,
@@ -276,17 +278,17 @@ fn the_chart_passes_lint() {
     helm(&["lint", "--strict"], &with_member(&json!({}))).unwrap();
 }
 
-#[rstest]
-#[case(json!({}), true)]
-#[case(json!({"tls": {"generate": false}}), false)]
-#[case(json!({"tls": {"enabled": false}}), false)]
+#[test]
 #[ignore = "needs Helm"]
-fn the_secret_is_generated_if_wanted(#[case] overrides: Value, #[case] wanted: bool) {
-    let objects = parse(&helm(&["template"], &with_member(&overrides)).unwrap()).unwrap();
-    let secret = objects.iter().find(|object| object["kind"] == "Secret");
-    let keys = secret
-        .map(|secret| secret["data"].as_object().unwrap().keys().cloned().collect::<Vec<_>>().join(" "));
-    assert_eq!(keys.as_deref(), wanted.then_some("cacert cert key"));
+fn two_renderings_are_equal_and_hold_no_key() {
+    let values = with_member(&json!({"ipsec": {"enabled": true}, "flows": {"enabled": true}}));
+    let first = helm(&["template"], &values).unwrap();
+    assert_eq!(first, helm(&["template"], &values).unwrap());
+
+    let objects = parse(&first).unwrap();
+    assert!(
+        objects.iter().filter(|object| object["kind"] == "Secret").all(|secret| secret["data"].is_null())
+    );
 }
 
 #[test]

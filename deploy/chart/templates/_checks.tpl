@@ -177,7 +177,7 @@
   {{- include "weir.checkObjectName" (list "networking.underlay.providerName" $net.underlay.providerName) }}
   {{- include "weir.checkObjectName" (list "networking.underlay.vlanName" $net.underlay.vlanName) }}
 {{- end }}
-{{- if .Values.tls.enabled }}
+{{- if include "weir.tls" . }}
   {{- include "weir.checkObjectName" (list "tls.secretName" .Values.tls.secretName) }}
 {{- end }}
 {{- with include "weir.claim" . }}

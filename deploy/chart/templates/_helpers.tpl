@@ -1,5 +1,5 @@
 {{/*
-`weir manifests` renders this chart too, except for _cluster.tpl, crds.yaml, prometheus.yaml, tls-secret.yaml and the hooks.
+`weir manifests` renders this chart too, except for _cluster.tpl, crds.yaml, prometheus.yaml and the hooks.
 It knows only the functions in cli/src/manifests/functions.rs, and only .Values and .Release.Namespace.
 */}}
 
@@ -27,25 +27,21 @@ imagePullSecrets:
 {{- end }}
 {{- end }}
 
-{{/* These three are "true" or empty. */}}
+{{/* These are "true" or empty. */}}
 {{- define "weir.ipsec" -}}
 {{- with .Values.ipsec }}{{ if .enabled }}true{{ end }}{{ end }}
 {{- end }}
 
-{{- define "weir.nodeCertificates" -}}
-{{- if or (not .Values.tls.enabled) (include "weir.external" .) }}
-{{- else if kindIs "invalid" .Values.tls.nodeCertificates }}{{ include "weir.defaultNodeCertificates" . }}
-{{- else if .Values.tls.nodeCertificates }}true
-{{- end }}
+{{- define "weir.tls" -}}
+{{- if or .Values.tls.enabled (not (include "weir.external" .)) }}true{{ end }}
 {{- end }}
 
-{{- define "weir.admissionPolicies" -}}
-{{- $enabled := include "weir.servesAdmissionPolicies" . }}
-{{- /* The values of an earlier release, kept by --reuse-values, have no admissionPolicy. */}}
-{{- with .Values.admissionPolicy }}
-{{- if not (kindIs "invalid" .enabled) }}{{ $enabled = .enabled }}{{ end }}
+{{- define "weir.nodeCertificates" -}}
+{{- if not (include "weir.external" .) }}true{{ end }}
 {{- end }}
-{{- if $enabled }}true{{ end }}
+
+{{- define "weir.tlsEnv" -}}
+- {name: ENABLE_SSL, value: {{ or (include "weir.tls" .) "false" | quote }}}
 {{- end }}
 
 {{- define "weir.nodeCertificatesEnv" -}}
@@ -55,16 +51,20 @@ imagePullSecrets:
 {{- end }}
 
 {{- define "weir.tlsMount" -}}
-{{- if .Values.tls.enabled -}}
+{{- if include "weir.tls" . -}}
 - {name: tls, mountPath: /var/run/tls, readOnly: true}
 {{- end }}
 {{- end }}
 
 {{- define "weir.tlsVolume" -}}
-{{- if .Values.tls.enabled -}}
+{{- if include "weir.tls" . -}}
 - name: tls
   secret:
     secretName: {{ trim .Values.tls.secretName | quote }}
+    {{- if not (include "weir.external" .) }}
+    # ovn-central generates it.
+    optional: true
+    {{- end }}
     items:
       - {key: {{ quote .Values.tls.keys.ca }}, path: cacert}
       - {key: {{ quote .Values.tls.keys.cert }}, path: cert}
@@ -161,11 +161,6 @@ imagePullSecrets:
 
 {{- define "weir.memberValue" -}}
 {{ with .Values.ovn.nodeLabel }}{{ .value }}{{ else }}master{{ end }}
-{{- end }}
-
-{{- /* Not empty if tenants' primary networks are set up. The values of an earlier release have no `tenantNetworks`. */ -}}
-{{- define "weir.tenantNetworks" -}}
-{{- with .Values.tenantNetworks }}{{ if .enabled }}true{{ end }}{{ end -}}
 {{- end }}
 
 {{- define "weir.dpdk" -}}

@@ -62,11 +62,10 @@ spec:
       serviceAccountName: {{ .name }}
       nodeSelector:
         kubernetes.io/os: linux
-      # Root on its node can use its token, and the members are trusted anyway.
-      affinity:
-        nodeAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - {weight: 100, preference: {matchExpressions: [{key: {{ include "weir.memberKey" .root }}, operator: In, values: [{{ include "weir.memberValue" .root | quote }}]}]}}
+        {{- if not (include "weir.external" .root) }}
+        # Root on its node can use its token, and the members are trusted anyway.
+        {{ include "weir.memberKey" .root }}: {{ include "weir.memberValue" .root | quote }}
+        {{- end }}
       # Any node but an unreachable one.
       tolerations:
         - {effect: NoSchedule, operator: Exists}

@@ -1,4 +1,4 @@
-{{- if include "weir.admissionPolicies" . }}
+{{- if include "weir.servesAdmissionPolicies" . }}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:

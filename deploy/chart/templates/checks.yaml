@@ -7,8 +7,6 @@
 {{- if include "weir.external" . }}
   {{- if or $members (include "weir.claim" .) .Values.ovn.relays }}
     {{- fail "ovn.external.hosts is set: leave ovn.members, ovn.volume and ovn.relays empty" }}
-  {{- else if .Values.tls.nodeCertificates }}
-    {{- fail "tls.nodeCertificates does not work with ovn.external: the nodes connect to the external servers" }}
   {{- end }}
 {{- else if not $members }}
   {{- fail "ovn.members is empty: list the IP addresses of the nodes labelled kube-ovn/role=master" }}
@@ -22,10 +20,6 @@
   {{- fail "apiServer.host is empty: without kube-proxy, Weir's pods need the API server's own address to start" }}
 {{- end }}
 
-{{- if and .Values.tls.nodeCertificates (not .Values.tls.enabled) }}
-  {{- fail "tls.nodeCertificates needs tls.enabled" }}
-{{- end }}
-
 {{- $net := .Values.networking }}
 {{- $datapath := include "weir.keyword" $net.datapath }}
 {{- $tunnelType := include "weir.keyword" $net.tunnelType }}
@@ -33,10 +27,6 @@
 {{- if $net.secondary }}
   {{- if .Values.agent.kubeProxyReplacement }}
     {{- fail "agent.kubeProxyReplacement does not work with networking.secondary: Services on the nodes belong to the primary plugin" }}
-  {{- else if include "weir.tenantNetworks" . }}
-    {{- fail "tenantNetworks.enabled does not work with networking.secondary: secondary TenantNetworks need no set-up" }}
-  {{- else if .Values.agent.probeProxy }}
-    {{- fail "agent.probeProxy does not work with networking.secondary: the kubelet probes pods over the primary network" }}
   {{- else if include "weir.cniConfiguration" . }}
     {{- fail "agent.cniChain does not work with networking.secondary: chain plugins in a NetworkAttachmentDefinition" }}
   {{- end }}
@@ -53,8 +43,6 @@
     {{- fail "networking.previousPodCIDRs needs networking.mode=overlay and networking.secondary=false" }}
   {{- else if $.Values.agent.kubeProxyReplacement }}
     {{- fail "agent.kubeProxyReplacement does not work with networking.previousPodCIDRs: replace kube-proxy after the switch" }}
-  {{- else if include "weir.tenantNetworks" $ }}
-    {{- fail "tenantNetworks.enabled does not work with networking.previousPodCIDRs: the previous plugin would not isolate tenants" }}
   {{- end }}
 {{- end }}
 {{- if include "weir.ipsec" . }}

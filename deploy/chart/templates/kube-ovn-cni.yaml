@@ -186,14 +186,11 @@ spec:
             {{- if include "weir.cniConfiguration" . }}
             - --cni-conf-file=/etc/weir-cni/conflist
             {{- end }}
-            {{- if or .Values.agent.probeProxy (include "weir.tenantNetworks" .) }}
-            - --enable-tproxy=true
-            {{- end }}
             {{- if .Values.agent.kubeProxyReplacement }}
             - --kube-proxy-replacement=true
             {{- end }}
             {{- if gt (int (or .Values.ovn.relays 0)) 1 }}
-            - --refused-tcp-ports=6641-6656,7471
+            - --refused-tcp-ports=6650-6656
             {{- end }}
             {{- range .Values.agent.extraArgs }}
             - {{ toJson . }}

@@ -159,7 +159,7 @@ spec:
       nodeSelector:
         kubernetes.io/os: linux
         {{- $fits := le (int (or .Values.controller.replicas 0)) (int (include "weir.memberCount" .)) }}
-        {{- if and (include "weir.nodeCertificates" .) $fits (not .Values.controller.anyNode) }}
+        {{- if and (include "weir.nodeCertificates" .) $fits }}
         # Root on its node can read its key.
         {{ include "weir.memberKey" $ }}: {{ include "weir.memberValue" $ | quote }}
         {{- end }}
@@ -203,7 +203,7 @@ spec:
             - {{ print "--default-vlan-name=" (trim .Values.networking.underlay.vlanName) | quote }}
             - "--default-vlan-id={{ .Values.networking.underlay.vlanID }}"
             {{- end }}
-            {{- if not (include "weir.admissionPolicies" .) }}
+            {{- if not (include "weir.servesAdmissionPolicies" .) }}
             - "--admission-policies=false"
             {{- end }}
             {{- if not (kindIs "invalid" .Values.controller.flowBudget) }}
@@ -235,7 +235,8 @@ spec:
             {{- else }}
             - {name: OVN_DB_IPS, value: {{ include "weir.commaList" .Values.ovn.members | quote }}}
             {{- end }}
-            - {name: ENABLE_SSL, value: {{ quote .Values.tls.enabled }}}
+            {{- include "weir.tlsEnv" . | nindent 12 }}
+            {{- include "weir.nodeCertificatesEnv" . | nindent 12 }}
             - {name: OVS_DATAPATH_TYPE, value: {{ if include "weir.dpdk" . }}netdev{{ else }}{{ include "weir.keyword" .Values.networking.datapath }}{{ end }}}
             {{- with .Values.image.pullSecrets }}
             - {name: WEIR_IMAGE_PULL_SECRETS, value: {{ include "weir.commaList" . | quote }}}
@@ -251,12 +252,6 @@ spec:
             {{- end }}
             {{- with .Values.webhook }}{{ if .enabled }}
             - {name: WEIR_WEBHOOK_PORT, value: "{{ or .port 10662 }}"}
-            {{- with include "weir.keyword" .route }}
-            - {name: WEIR_WEBHOOK_ROUTE, value: {{ quote . }}}
-            {{- end }}
-            {{- with include "weir.keyword" .ordering }}
-            - {name: WEIR_WEBHOOK_ORDERING, value: {{ quote . }}}
-            {{- end }}
             {{- end }}{{ end }}
             {{- with .Values.flows }}{{ if .enabled }}
             - {name: WEIR_FLOWS, value: "true"}

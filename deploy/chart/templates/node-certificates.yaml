@@ -57,7 +57,7 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: weir-chassis}
 subjects:
   - {kind: ServiceAccount, name: kube-ovn-cni, namespace: {{ quote .Release.Namespace }}}
-{{- if include "weir.admissionPolicies" . }}
+{{- if include "weir.servesAdmissionPolicies" . }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy

@@ -13,7 +13,7 @@ metadata:
   name: ovn-central
   namespace: {{ quote .Release.Namespace }}
 rules:
-  # The leader labels.
+  # The leader labels, and the pods that still lack TLS.
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, patch]
@@ -22,6 +22,13 @@ rules:
     resources: [configmaps]
     resourceNames: [ovn-databases, ovn-ic-config]
     verbs: [get, patch]
+  {{- if not $external }}
+  # Generates it if it is missing.
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: [{{ trim .Values.tls.secretName | quote }}]
+    verbs: [get, create, patch]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -60,6 +67,7 @@ data:
   relays: {{ quote . }}
   {{- end }}
   {{- if include "weir.nodeCertificates" . }}
+  # The chart of an earlier release keeps node certificates only if it finds this.
   nodeCertificates: "true"
   {{- end }}
 ---
@@ -166,7 +174,11 @@ spec:
             - {name: POD_IPS, valueFrom: {fieldRef: {fieldPath: status.podIPs}}}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
-            - {name: ENABLE_SSL, value: {{ quote .Values.tls.enabled }}}
+            {{- include "weir.tlsEnv" . | nindent 12 }}
+            {{- if not $external }}
+            - {name: WEIR_TLS_SECRET, value: {{ trim .Values.tls.secretName | quote }}}
+            - {name: WEIR_TLS_SECRET_KEYS, value: {{ with .Values.tls.keys }}{{ join "," (list .ca .cert .key) | quote }}{{ end }}}
+            {{- end }}
             - {name: OVN_NORTHD_N_THREADS, value: {{ quote .Values.ovn.northdThreads }}}
             - {name: OVN_NORTHD_SHORTCUTS, value: {{ quote .Values.ovn.northdShortcuts }}}
             - {name: OVN_ELECTION_TIMER, value: {{ quote .Values.ovn.electionTimer }}}

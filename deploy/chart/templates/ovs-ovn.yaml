@@ -61,7 +61,7 @@ spec:
           command: ["/kube-ovn/start-ovs-ovn.sh"]
           env:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
-            - {name: ENABLE_SSL, value: {{ quote $.Values.tls.enabled }}}
+            {{- include "weir.tlsEnv" $ | nindent 12 }}
             - {name: OVS_DATAPATH_TYPE, value: {{ if $dpdk }}netdev{{ else }}{{ include "weir.keyword" $.Values.networking.datapath }}{{ end }}}
             - {name: TUNNEL_TYPE, value: {{ include "weir.keyword" $.Values.networking.tunnelType }}}
             {{- if $.Values.networking.flowBasedTunnels }}

@@ -1,4 +1,4 @@
-{{- if include "weir.tenantNetworks" . }}
+{{- if not .Values.networking.secondary }}
 # The account of the DNS servers that the controller generates for service links.
 apiVersion: v1
 kind: ServiceAccount
@@ -30,7 +30,8 @@ subjects:
   - kind: ServiceAccount
     name: weir-tenant-dns
     namespace: {{ quote .Release.Namespace }}
-{{- if .Values.tenantNetworks.dnsPolicy }}
+{{- /* The values of an earlier release, which `--reuse-values` keeps, have no `tenantNetworks`. */}}
+{{- if and .Values.tenantNetworks .Values.tenantNetworks.dnsPolicy }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

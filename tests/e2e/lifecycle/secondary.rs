@@ -208,7 +208,7 @@ fn tenants_use_attachments_and_the_primary_network_is_left_alone() -> Result<()>
         let namespace = Namespace::create(cluster, "primary")?;
         let pods = start(&namespace, [("a", "n1", json!({})), ("b", "n2", json!({}))])?;
         undisturbed(cluster, &pods, "install Weir", || {
-            let set = vec!["networking.secondary=true,agent.probeProxy=false".into()];
+            let set = vec!["networking.secondary=true".into()];
             install::install(&cluster.lab, &Options { set, ..Options::default() })
         })?;
         step("two tenants with one CIDR", || tenants(cluster))?;

@@ -3,6 +3,8 @@
 mod former_defaults;
 mod last_release;
 mod snapshot;
+mod tenants;
+mod ways;
 
 use std::mem::ManuallyDrop;
 use std::net::IpAddr;
@@ -10,6 +12,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
+use e2e::databases::assert_closed;
 use e2e::flow::Flow;
 use e2e::lifecycle::with_lab;
 use e2e::load::{start_pod, under_lossy_load};
@@ -224,24 +227,12 @@ pub(crate) fn survive(
     check_traffic(cluster, kept)
 }
 
-/// Checks the scheme by which every node is connected to the southbound database.
-fn assert_connected(cluster: &Cluster, scheme: &str) -> Result<()> {
-    for node in cluster.nodes()? {
-        let remote =
-            cluster.in_switch(&node, &["ovs-vsctl", "get", "open", ".", "external_ids:ovn-remote"])?;
-        let status =
-            cluster.in_switch(&node, &["ovn-appctl", "-t", "ovn-controller", "connection-status"])?;
-        ensure!(remote.contains(scheme) && status.trim() == "connected", "{}: {remote} {status}", node.name);
-    }
-    Ok(())
-}
-
 fn crds(cluster: &Cluster) -> Result<String> {
     cluster.kubectl(&["get", "crds", "--output=name"])
 }
 
 #[test]
-fn from_the_first_release_to_helm_tls_and_uninstall() -> Result<()> {
+fn from_the_first_release_to_helm_and_uninstall() -> Result<()> {
     let release = earlier::release(&Cache::open()?, FIRST)?;
     with_lab("upgrade", bare_lab, |cluster| {
         // An uninstall must keep this label.
@@ -261,7 +252,7 @@ fn from_the_first_release_to_helm_tls_and_uninstall() -> Result<()> {
 
         survive(cluster, &kept, "upgrade", || {
             let old = ovs_pods(cluster)?;
-            apply_current(cluster, &[])?;
+            apply_current(cluster, &["--allow=database-tls"])?;
             eventually("the plan", || {
                 let plan = weir(cluster, "upgrade --dry-run")?;
                 ensure!(plan.matches("would restart").count() == 3, "{plan}");
@@ -287,6 +278,7 @@ fn from_the_first_release_to_helm_tls_and_uninstall() -> Result<()> {
         wait_condition(cluster, "subnets", "vlan200", "Ready", "True")?;
         servers::start(&kept, [("under", "n2", in_subnet("vlan200"))])?;
 
+        assert_closed(cluster)?;
         let upgraded = ovs_pods(cluster)?;
         weir(cluster, "upgrade")?;
         helm(
@@ -298,11 +290,7 @@ fn from_the_first_release_to_helm_tls_and_uninstall() -> Result<()> {
             ovs_pods(cluster)? == upgraded,
             "repeating the upgrade or adopting it restarted Open vSwitch"
         );
-        assert_connected(cluster, "tcp:")?;
-        survive(cluster, &kept, "tls", || {
-            helm(cluster, "upgrade", "--set tls.enabled=true --wait").map(say)
-        })?;
-        assert_connected(cluster, "ssl:")?;
+        assert_closed(cluster)?;
 
         let (definitions, before) =
             (crds(cluster)?, cluster.kubectl(&["get", "ips,subnets", "--output=name"])?);
@@ -387,11 +375,8 @@ fn failures_rollback_reinstall_and_purge() -> Result<()> {
         let [client, web] =
             servers::start(&namespace, [("client", "n1", json!({})), ("web", "n2", json!({}))])?;
         servers::reachable(cluster, &client.source(), &web.addresses, PORT)?;
-        weir(cluster, "tls create")?;
-        apply_current(cluster, &["--tls"])?;
-        weir(cluster, "upgrade --pause=0")?;
         start_pod(cluster, &namespace, "after", "n3")?;
-        assert_connected(cluster, "ssl:")?;
+        assert_closed(cluster)?;
 
         let dead = cluster.lab.node("n3")?;
         node::stop(&cluster.lab, &dead, true)?;

@@ -16,9 +16,6 @@ use lab::run::check;
 use lab::state::Lab;
 use lab::{api, cri_o, demo, versions, workspace_folder};
 
-/// Those of `make lab`.
-const VALUES: &str = "tenantNetworks.enabled=true";
-
 fn create(name: &str, kubernetes: Option<PathBuf>) -> Result<Lab> {
     demo::control_plane(name, Family::Dual, kubernetes)?;
     demo::prepare_bare(name, 2, Family::Dual, Binaries::Build)
@@ -33,7 +30,7 @@ fn expect_nodes(cluster: &Cluster, field: &str, expected: &str) -> Result<()> {
 }
 
 fn install_and_check(lab: &Lab) -> Result<()> {
-    install::install(lab, &Options { set: vec![VALUES.into()], ..Options::default() })?;
+    install::install(lab, &Options { tenant_checks: true, ..Options::default() })?;
     show::pass(lab)
 }
 

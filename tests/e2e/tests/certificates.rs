@@ -16,7 +16,7 @@ fn expect_refusal(result: Result<String>, reason: &str) -> Result<()> {
 #[apply(cluster_test)]
 fn a_node_changes_only_what_is_its_own(cluster: &Cluster) -> Result<()> {
     let node = cluster.lab.node("n2")?;
-    cluster.in_switch(&node, &["test", "!", "-e", "/var/run/tls/key"])?;
+    e2e::databases::assert_closed(cluster)?;
     let sbctl = |line: &str| {
         let client = r#"cd /run/ovn; ovn-sbctl --timeout=30 --no-leader-only -p chassis.pem -c chassis.pem -C chassis-ca.pem \
             --db="$(ovs-vsctl get open . external_ids:ovn-remote | tr -d '"')""#;

@@ -28,6 +28,8 @@ pub const WORKLOADS: [(&str, &str); 4] = [
 /// The name of the Helm release.
 pub const RELEASE: &str = "weir";
 const SYSTEM: &str = "kube-system";
+/// The file that records [`Options::tenant_checks`].
+const TENANT_CHECKS: &str = "run/tenant-checks";
 const MASTER_LABEL: &str = "kube-ovn/role";
 
 /// Settings that differ from the chart's defaults.
@@ -48,6 +50,9 @@ pub struct Options {
     /// How the nodes run kube-proxy; with none, Weir replaces it
     #[arg(long, value_enum, default_value_t)]
     pub kube_proxy: Mode,
+    /// Let the lab's checks include the examples with tenants, which take longest
+    #[arg(long)]
+    pub tenant_checks: bool,
     /// Install with `weir manifests` and these options instead of Helm
     #[arg(last = true)]
     pub extra: Vec<String>,
@@ -82,6 +87,10 @@ impl Options {
     }
 }
 
+pub(crate) fn has_tenant_checks(lab: &Lab) -> bool {
+    fs::read_to_string(lab.path(TENANT_CHECKS)).is_ok_and(|text| text == "true")
+}
+
 /// The namespace that Weir is installed in.
 pub fn namespace(lab: &Lab) -> String {
     fs::read_to_string(lab.path("run/namespace")).unwrap_or_else(|_| SYSTEM.to_owned())
@@ -101,9 +110,7 @@ pub fn values(lab: &Lab, options: &Options) -> Result<Value> {
         "apiServer": {"host": plan.primary(Net::Management, HOST_CONTROL), "port": API_PORT},
         "ovn": {"members": members},
         "hooks": {"wait": true},
-        // Tests scale the controller beyond the members.
-        "controller": {"anyNode": true},
-        "agent": {"probeProxy": true, "kubeProxyReplacement": options.kube_proxy == Mode::None},
+        "agent": {"kubeProxyReplacement": options.kube_proxy == Mode::None},
         "networking": {
             // The kernel may lack openvswitch, and the kubelet needs eth0.
             "datapath": "netdev",
@@ -194,6 +201,7 @@ pub fn apply(lab: &Lab, options: &Options) -> Result<()> {
     install_plugin(lab)?;
     kube_proxy::set(lab, options.kube_proxy)?;
     set_namespace(lab, options.namespace())?;
+    fs::write(lab.path(TENANT_CHECKS), options.tenant_checks.to_string())?;
     quiet_step("Weir applied", || {
         label_members(lab, options)?;
         if options.extra.is_empty() {

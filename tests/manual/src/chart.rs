@@ -45,7 +45,7 @@ fn words(list: &Value) -> Vec<&str> {
 /// The roles that `weir manifests` renders with every feature that has any.
 pub(crate) fn permissions(built: &Path) -> Result<String> {
     let mut page = String::from(
-        "The roles of an installation with node certificates, encryption, the speaker, the webhook, flow records, monitoring, TenantNetworks and global Services.\n\
+        "The roles of an installation with encryption, the speaker, flow records, monitoring and global Services.\n\
          Without a feature, its roles and rules are left out. [Security](../operations/security.md#privileges) lists the pods' privileges on\n\
          the nodes, and the roles of Helm's hooks.\n",
     );

@@ -76,6 +76,11 @@ fn install(found: &Found, given: Value) -> Outcome {
     }
 }
 
+/// The values for an ordinary cluster.
+pub(crate) fn chosen_values() -> Value {
+    install(&cluster(2, 1, &json!({})), json!({})).values
+}
+
 #[test]
 fn kubeadm_needs_no_input() {
     let mut found = cluster(2, 1, &json!({}));
@@ -92,7 +97,6 @@ fn kubeadm_needs_no_input() {
     });
     let expected = json!({
         "ovn": {"members": ["192.0.2.11"]}, "networking": networking,
-        "tenantNetworks": {"enabled": true},
     });
     assert_eq!(outcome.values, expected);
     assert_eq!((&*outcome.problems, &*outcome.warnings), ("", ""));

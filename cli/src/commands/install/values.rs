@@ -37,17 +37,13 @@ pub(crate) fn choose(found: &Found, given: Value, findings: &mut Findings) -> Re
     let mut networking = addresses::choose(found, &given, findings)?;
     networking["datapath"] = datapath(found, &given, &effective, findings).into();
 
-    // Beside another plugin, tenants' networks need no set-up.
-    let tenant_networks = json!({"enabled": true, "dnsPolicy": found.has_policies.then_some(true)});
-    let is_primary = effective["networking"]["secondary"] != true;
-
     let mut values = json!({});
     let chosen = json!({
         "ovn": (!members.is_empty()).then(|| json!({"members": addresses})),
         "networking": networking,
         "hostPaths": host_paths(found, &given, &effective, findings),
         "agent": cluster_dns(found).map(|servers| json!({"clusterDNS": servers})),
-        "tenantNetworks": is_primary.then_some(tenant_networks),
+        "tenantNetworks": found.has_policies.then(|| json!({"dnsPolicy": true})),
     });
     // Merging drops the nulls.
     json_patch::merge(&mut values, &chosen);

@@ -3,7 +3,7 @@
 mod options;
 mod running;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 use std::process::ExitCode;
 
@@ -37,10 +37,6 @@ fn render(options: &Options, namespace: &str) -> Result<String> {
         let release = Release::new(&values, namespace)?;
         if field(&values, "/networking/tunnelType").trim().eq_ignore_ascii_case("stt") {
             eprintln!("warning: with stt, the nodes get no network unless the image has OVN 25.03 or older");
-        }
-        if values["tls"]["enabled"] == true {
-            let secret = &values["tls"]["secretName"];
-            eprintln!("weir: the pods need the Secret {secret}, which is not printed; see `weir tls create`");
         }
         for (_, file) in FILES.iter().filter(|(part, _)| options.wants(*part)) {
             texts.push(release.render(file)?);

@@ -46,9 +46,9 @@ pub(crate) struct Options {
     /// an IPv6 address together stand for one node
     #[arg(long, value_name = "IP[,IP...]", required_unless_present_any = ["part", "values"])]
     ovn_db_ips: Option<String>,
-    /// Use mutual TLS on the database ports; `weir tls create` makes the Secret that it needs
-    #[arg(long)]
-    tls: bool,
+    /// No effect: the databases always use TLS
+    #[arg(long = "tls", hide = true)]
+    _tls: bool,
     /// YAML file with values of the Helm chart; may be repeated, and flags override it
     #[arg(long, value_name = "FILE")]
     values: Vec<PathBuf>,
@@ -86,9 +86,9 @@ pub(crate) struct Options {
     /// API server address for Weir's pods, to avoid depending on kube-proxy; its certificate must name HOST
     #[arg(long, value_name = "HOST:PORT")]
     api_server: Option<String>,
-    /// Proxy the kubelet's probes and HTTP hooks to pods in custom VPCs
-    #[arg(long)]
-    enable_tproxy: bool,
+    /// No effect: the probe proxy always runs
+    #[arg(long = "enable-tproxy", hide = true)]
+    _enable_tproxy: bool,
     /// Serve Services on the nodes, so that kube-proxy is not needed; requires --api-server
     #[arg(long)]
     kube_proxy_replacement: bool,
@@ -129,10 +129,9 @@ impl Options {
         self.part.is_empty() || self.part.contains(&part)
     }
 
-    /// The chart's defaults without TLS, overridden by the files and then by the flags.
+    /// The chart's defaults, overridden by the files and then by the flags.
     pub(super) fn values(&self) -> Result<Value> {
         let mut values = manifests::defaults()?;
-        json_patch::merge(&mut values, &json!({"tls": {"enabled": false}}));
         for file in &self.values {
             let context = || format!("failed to read --values {}", file.display());
             json_patch::merge(&mut values, &manifests::read_values(file).with_context(context)?);
@@ -156,7 +155,6 @@ impl Options {
             "apiServer": {"host": host, "port": port},
             "logLevel": self.log_level,
             "ovn": {"members": members},
-            "tls": {"enabled": self.tls.then_some(true)},
             "networking": {
                 "podCIDR": self.pod_cidr,
                 "podGateway": self.pod_gateway,
@@ -172,7 +170,6 @@ impl Options {
             "admissionPolicy": {"enabled": self.no_admission_policy.then_some(false)},
             "controller": {"replicas": self.replicas},
             "agent": {
-                "probeProxy": self.enable_tproxy.then_some(true),
                 "kubeProxyReplacement": self.kube_proxy_replacement.then_some(true),
             },
         });

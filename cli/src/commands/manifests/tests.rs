@@ -22,7 +22,7 @@ fn options(arguments: &[&str]) -> Options {
     line.options
 }
 
-fn documents(arguments: &[&str]) -> Vec<Value> {
+pub(crate) fn documents(arguments: &[&str]) -> Vec<Value> {
     parse(&render(&options(arguments), "kube-system").unwrap()).unwrap()
 }
 
@@ -154,10 +154,8 @@ fn selinux_lets_every_container_use_its_host_paths() {
 }
 
 #[test]
-fn with_node_certificates_only_members_get_the_shared_key() {
-    let objects =
-        objects(&json!({"ovn": {"members": ["192.0.2.1"]}, "tls": {"nodeCertificates": true}}), "net")
-            .unwrap();
+fn only_members_get_the_shared_key() {
+    let objects = objects(&json!({"ovn": {"members": ["192.0.2.1"]}}), "net").unwrap();
     let pods = objects.iter().map(|object| &object["spec"]["template"]["spec"]);
     let holders = pods.filter(|pod| pod["volumes"].to_string().contains("secret"));
     assert_eq!(holders.map(|pod| &pod["nodeSelector"]["kube-ovn/role"]).collect::<Vec<_>>(), ["master"; 2]);
@@ -232,19 +230,27 @@ fn members_set_the_replicas_and_restart_no_ovn_pod(#[case] ips: &str, #[case] re
     }
 }
 
+#[test]
+fn the_flags_of_deleted_options_change_nothing() {
+    assert_eq!(documents(&["--tls", "--enable-tproxy"]), documents(&[]));
+}
+
 #[rstest]
-#[case(&[], false)]
-#[case(&["--tls"], true)]
-fn tls_is_off_unless_asked_for(#[case] arguments: &[&str], #[case] enabled: bool) {
-    let documents = documents(arguments);
-    assert!(documents.iter().all(|d| d["kind"] != "Secret"));
+fn only_external_databases_can_do_without_tls(#[values(true, false)] is_external: bool) {
+    let ovn = if is_external {
+        json!({"external": {"hosts": ["192.0.2.1"]}})
+    } else {
+        json!({"members": ["192.0.2.1"]})
+    };
+    let documents = objects(&json!({"ovn": ovn, "tls": {"enabled": false}}), "net").unwrap();
+
     for (kind, name) in
         [("Deployment", "ovn-central"), ("DaemonSet", "ovs-ovn"), ("Deployment", "kube-ovn-controller")]
     {
-        let container = container(&documents, kind, name);
-        assert_eq!(env(container, "ENABLE_SSL"), Some(enabled.to_string().as_str()));
-        let mounts = container["volumeMounts"].as_array().unwrap();
-        assert_eq!(mounts.iter().any(|mount| mount["mountPath"] == "/var/run/tls"), enabled);
+        assert_eq!(
+            env(container(&documents, kind, name), "ENABLE_SSL"),
+            Some((!is_external).to_string().as_str())
+        );
     }
 }
 
@@ -277,7 +283,7 @@ fn isolation_flags_are_passed_only_if_set() {
 }
 
 #[test]
-fn the_admission_policy_comes_last_and_can_be_left_out() {
+fn the_admission_policies_can_be_left_out() {
     let all = documents(&[]);
 
     // Without the policies, the controller gets a flag that keeps new pods of restricted namespaces pending.
@@ -289,8 +295,9 @@ fn the_admission_policy_comes_last_and_can_be_left_out() {
         controller.unwrap()["spec"]["template"]["spec"]["containers"][0]["args"].as_array_mut().unwrap();
     arguments.remove(arguments.iter().position(|argument| argument == "--admission-policies=false").unwrap());
 
-    let kinds: Vec<_> = all.strip_prefix(&without[..]).unwrap().iter().map(|d| &d["kind"]).collect();
-    assert_eq!(kinds, ["ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"].repeat(3));
+    let (policies, others): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|d| d["kind"].as_str().unwrap().starts_with("ValidatingAdmissionPolicy"));
+    assert_eq!((policies.len(), others), (8, without));
 }
 
 #[test]
@@ -428,7 +435,7 @@ fn roles_cover_what_is_used() {
     }
 }
 
-/// No role grants all verbs, access to secrets, or binding pods.
+/// No role grants all verbs, access to secrets other than ovn-central's own, or binding pods.
 #[test]
 fn roles_are_narrow() {
     let documents = documents(&[]);
@@ -436,8 +443,12 @@ fn roles_are_narrow() {
         for rule in rules_of(&documents, account) {
             let all = |key: &str| rule[key].as_array().unwrap().iter().any(|value| value == "*");
             assert!(!all("verbs") && !all("apiGroups"), "{rule}");
+            let is_own_secret = account == "ovn-central"
+                && [json!(["kube-ovn-tls"]), json!(["kube-ovn-node-ca"])].contains(&rule["resourceNames"]);
             assert!(
-                !matches(&rule, "resources", "secrets") || rule["apiGroups"][0] == "kubeovn.io",
+                !matches(&rule, "resources", "secrets")
+                    || rule["apiGroups"][0] == "kubeovn.io"
+                    || is_own_secret,
                 "{rule}"
             );
             if matches(&rule, "apiGroups", "") {

@@ -17,7 +17,7 @@ mod report;
 mod snapshot;
 mod switch;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 mod workloads;
 
 use std::process::ExitCode;

@@ -41,12 +41,7 @@ pub(super) fn make(snapshot: &Snapshot, mut given: Value, namespace: &str, force
         json_patch::merge(&mut given, &json!({"networking": {"previousPodCIDRs": ranges}}));
     }
 
-    // A tenant's pod would not be isolated on a node that has not switched.
-    let mut final_values = json!({"networking": {"previousPodCIDRs": []}});
-    if given["tenantNetworks"]["enabled"].is_null() {
-        json_patch::merge(&mut given, &json!({"tenantNetworks": {"enabled": false}}));
-        final_values["tenantNetworks"] = json!({"enabled": true});
-    }
+    let final_values = json!({"networking": {"previousPodCIDRs": []}});
 
     let mut findings = Findings::default();
     let choice = values::choose(found, given, &mut findings)?;

@@ -37,6 +37,13 @@ fn cilium(changes: &[(&str, &str)]) -> Snapshot {
     }
 }
 
+/// The values once a cluster has left Flannel.
+pub(crate) fn final_values() -> Value {
+    let mut record = plan::make(&flannel(""), json!({}), "kube-system", false).unwrap().record;
+    json_patch::merge(&mut record.values, &record.final_values);
+    record.values
+}
+
 fn report(snapshot: &Snapshot) -> Report {
     plan::make(snapshot, json!({}), "kube-system", false).unwrap().report
 }
@@ -83,7 +90,6 @@ fn weir_gets_a_range_beside_the_previous_one(#[case] snapshot: Snapshot, #[case]
 #[case(flannel(""), json!({"networking": {"podCIDR": "10.16.8.0/24"}}), "overlaps podCIDR")]
 #[case(flannel(""), json!({"networking": {"previousPodCIDRs": ["10.16"]}}), "is not a CIDR")]
 #[case(flannel(""), json!({"networking": {"datapath": "netdev"}}), "take the nodes' link away")]
-#[case(flannel(""), json!({"tenantNetworks": {"enabled": true}}), "would not isolate")]
 #[case(cilium(&[("cni-exclusive", "true")]), json!({}), "cni.exclusive=false")]
 #[case(flannel(""), json!({"networking": {"previousPodCIDRs": ["192.0.0.0/8"]}}), "contains the node address")]
 #[case(cilium(&[("ipam", "eni")]), json!({}), "unknown setup")]

@@ -50,7 +50,7 @@ fn dry_run(cluster: &Cluster, objects: &[Value]) -> Result<DryRun> {
         let used = if new.contains(&wanted) { "default" } else { wanted };
         let mut sent = object.clone();
         sent["metadata"]["namespace"] = used.into();
-        // These names tell the webhook not to judge an object without the rest of its manifest.
+        // The second name tells the webhook not to judge an object that is in another namespace.
         let manager =
             if used == wanted { "--field-manager=weir-plan" } else { "--field-manager=weir-plan-elsewhere" };
         let sent = sent.to_string();

@@ -30,7 +30,7 @@ fn create(name: &str) -> Result<Lab> {
         let via = lab.plan.primary(Net::Management, node.host()).to_string();
         run("ip", ["-n", &lab.plan.netns("cp"), "route", "replace", &pods, "via", &via])?;
     }
-    let set = vec!["networking.secondary=true,agent.probeProxy=false,networking.tunnelType=vxlan".into()];
+    let set = vec!["networking.secondary=true,networking.tunnelType=vxlan".into()];
     install::install(&lab, &Options { set, ..Options::default() })?;
     kubevirt::install(&lab)?;
     Ok(lab)

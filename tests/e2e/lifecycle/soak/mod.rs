@@ -39,7 +39,7 @@ use crate::upgrade::LAST;
 const CHANGES: usize = 6;
 
 fn options() -> Options {
-    let on = ["tenantNetworks", "flows", "monitoring", "speaker"];
+    let on = ["flows", "monitoring", "speaker"];
     let set = on.map(|feature| format!("{feature}.enabled=true")).into();
     Options { members: 3, kube_proxy: Mode::None, set, ..Options::default() }
 }
@@ -49,8 +49,7 @@ fn create_lab(name: &str) -> Result<Lab> {
 }
 
 fn create_lab_of_last_release(name: &str) -> Result<Lab> {
-    let mut options = options();
-    options.set.push("webhook.enabled=true,controller.adminPolicies=true".into());
+    let options = options();
     equip(earlier::prepare(LAST, name, 3, Family::Dual, &options)?)
 }
 

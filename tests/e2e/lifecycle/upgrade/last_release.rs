@@ -16,7 +16,7 @@ fn install_release(cluster: &Cluster, release: &Release, commit: &str) -> Result
     let mut helm = install::helm_command(lab)?;
     // Its schema lacks the lab's newer values.
     helm.args(["install", RELEASE, "--skip-schema-validation", &format!("--set-string=image.tag={commit}")]);
-    // A cluster that began with an earlier release has none, and switches to them later.
+    // A cluster that began with an earlier release has none, and gets them with the upgrade.
     helm.arg("--set=tls.nodeCertificates=false");
     capture(helm.arg(release.chart()).arg("--values").arg(install::values_file(lab, &options)?))?;
     install::apply_dns(lab)?;
@@ -32,18 +32,18 @@ fn fail_and_reinstall(cluster: &Cluster, kept: &Namespace<'_>, commit: &str) -> 
     helm(cluster, "install", "--set hooks.parallel=3 --wait --wait-for-jobs")?;
     let images = cluster.kubectl(&["-n", SYSTEM, "get", "pods", "--output=jsonpath={..spec..image}"])?;
     ensure!(!images.contains(commit), "the earlier release still runs: {images}");
-    assert_connected(cluster, ":6642")?;
+    assert_closed(cluster)?;
     check_traffic(cluster, kept)
 }
 
-/// The documented steps.
-fn switch_to_node_certificates(cluster: &Cluster) -> Result<()> {
+/// Helm does not wait for the nodes, so the operator does. The key that they once shared is then replaced.
+fn upgrade_in_the_background(cluster: &Cluster) -> Result<()> {
     let before = ovs_pods(cluster)?;
-    helm(cluster, "upgrade", "--set tls.nodeCertificates=true,hooks.wait=false")?;
+    helm(cluster, "upgrade", "--set ovs.resources.requests.cpu=160m,hooks.wait=false")?;
     ensure!(ovs_pods(cluster)?["n3"] == before["n3"], "Helm waited for the nodes");
     weir(cluster, "upgrade")?;
     weir(cluster, "tls rotate")?;
-    eventually("the nodes to use the relay", || assert_connected(cluster, ":6649"))
+    assert_closed(cluster)
 }
 
 fn no_switch_stops_for_an_image_that_one_node_lacks(cluster: &Cluster) -> Result<()> {
@@ -79,7 +79,7 @@ fn nodes_go_first_for_a_patch_release(cluster: &Cluster) -> Result<()> {
         before < started("ovs")? && started("ovs")? < started("ovn-central")?,
         "the databases went first"
     );
-    eventually("the nodes to keep their certificates", || assert_connected(cluster, ":6649"))
+    assert_closed(cluster)
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn upgrade_from(commit: &str) -> Result<()> {
         let before = snapshot::workloads(cluster)?;
 
         fail_and_reinstall(cluster, &kept, commit)?;
-        survive(cluster, &kept, "certificates", || switch_to_node_certificates(cluster))?;
+        survive(cluster, &kept, "background", || upgrade_in_the_background(cluster))?;
         no_switch_stops_for_an_image_that_one_node_lacks(cluster)?;
         nodes_go_first_for_a_patch_release(cluster)?;
 

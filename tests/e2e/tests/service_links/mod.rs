@@ -17,10 +17,9 @@ use e2e::manifest::Manifest;
 use e2e::servers::eventually;
 use e2e::sockets::Host;
 use e2e::{apply, cluster_test};
+use lab::api;
 use lab::checks::example::{self, ready_pod};
 use lab::checks::{probe, service_links};
-use lab::run::capture;
-use lab::{api, install};
 use serde_json::{Value, json};
 
 /// The ports of the Services that [`echo`] creates, and of their pods.
@@ -30,17 +29,6 @@ const ECHO_TARGET: u16 = 7007;
 /// Runs a test after the administrator's part, then deletes the namespaces and checks that nothing of them is left.
 pub(crate) fn with_class(cluster: &Cluster, test: impl FnOnce() -> Result<()>) -> Result<()> {
     let lab = &cluster.lab;
-    // The lab has the probe proxy, so this is all that the chart value adds. It is quicker than two upgrades.
-    let mut helm = install::helm_command(lab)?;
-    helm.args([
-        "template",
-        "--show-only=templates/tenant-dns.yaml",
-        "--set=tenantNetworks.enabled=true",
-        "--values",
-    ]);
-    helm.arg(install::values_file(lab, &install::Options::default())?)
-        .arg(lab::workspace_folder().join("deploy/chart"));
-    let _account = Manifest::apply(cluster, &capture(&mut helm)?)?;
     let administrator =
         Manifest::apply(cluster, &example::read(service_links::ADMINISTRATOR, lab.plan.family)?)?;
     test()?;

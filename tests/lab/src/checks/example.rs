@@ -11,7 +11,7 @@ use crate::plan::Family;
 use crate::progress::{Look, at_once, scaled, wait_for};
 use crate::run::capture_with_input;
 use crate::state::Lab;
-use crate::{api, life, termination, workspace_folder};
+use crate::{api, install, life, termination, workspace_folder};
 
 /// How long a change may take to reach the datapath.
 pub(super) const CONVERGENCE: Duration = Duration::from_secs(30);
@@ -20,7 +20,7 @@ pub(super) const CONVERGENCE: Duration = Duration::from_secs(30);
 pub(super) fn run_all(lab: &Lab) -> Result<Vec<Outcome>> {
     let outcomes = at_once(vec![
         Box::new(|| {
-            Ok(match service_links::is_enabled(lab) {
+            Ok(match install::has_tenant_checks(lab) {
                 true => run(lab, routed::ADMINISTRATOR, routed::check, routed::wait_removed),
                 false => Vec::new(),
             })
@@ -29,7 +29,7 @@ pub(super) fn run_all(lab: &Lab) -> Result<Vec<Outcome>> {
         Box::new(|| Ok(run(lab, "underlay.yaml", underlay::check, underlay::wait_released))),
         Box::new(|| Ok(run(lab, "network-policy.yaml", policy::check, |_| Ok(())))),
         Box::new(|| {
-            Ok(match service_links::is_enabled(lab) {
+            Ok(match install::has_tenant_checks(lab) {
                 true => run(lab, service_links::ADMINISTRATOR, service_links::check, |_| Ok(())),
                 false => Vec::new(),
             })

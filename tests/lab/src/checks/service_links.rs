@@ -4,19 +4,13 @@ use anyhow::Result;
 
 use super::example::ready_pod;
 use super::{Outcome, tenants};
+use crate::api;
 use crate::state::Lab;
-use crate::{api, install};
 
 /// The administrator's part of the example.
 pub const ADMINISTRATOR: &str = "service-links/administrator.yaml";
 /// Its tenants' namespaces.
 pub const TENANTS: [&str; 2] = ["acme", "globex"];
-
-/// Whether the chart value `tenantNetworks.enabled` is set.
-pub(super) fn is_enabled(lab: &Lab) -> bool {
-    api::get(lab, &format!("/api/v1/namespaces/{}/serviceaccounts/weir-tenant-dns", install::namespace(lab)))
-        .is_ok()
-}
 
 /// Applies the tenants' part, and waits until it works.
 pub fn start_tenants(lab: &Lab) -> Result<()> {

@@ -130,5 +130,4 @@ pub(crate) fn adapt_values(values: &mut Value) {
         values[workload]["tolerations"] =
             json!([{"key": "node.kubernetes.io/not-ready", "operator": "Exists"}]);
     }
-    values["controller"]["anyNode"] = false.into();
 }
