@@ -69,7 +69,6 @@ spec:
           exec httpd -f -p 8080
         ports:
         - {name: http, containerPort: 8080}
-        # No HTTP or TCP probe: in a custom VPC, those need the chart value agent.probeProxy.
 ---
 apiVersion: apps/v1
 kind: Deployment

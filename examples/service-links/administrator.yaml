@@ -1,5 +1,4 @@
 # What an administrator sets up once, so that ordinary software runs in tenants' networks.
-# Needs the chart value tenantNetworks.enabled.
 #
 #   kubectl apply -f examples/service-links/administrator.yaml
 apiVersion: kubeovn.io/v1

@@ -5,7 +5,7 @@
 #   kubectl wait --for=condition=Ready --timeout=3m vpc-dnses,router-lb-rules,iptables-dnat-rules --all
 #   curl http://192.0.2.102 http://192.0.2.110   # from a host on the external network
 #
-# Needs Multus and the chart value agent.probeProxy. First set the values marked "Adapt", and replace the prefixes
+# Needs Multus. First set the values marked "Adapt", and replace the prefixes
 # 192.0.2. and 2001:db8:100:: in all files of this folder with those of your external network.
 apiVersion: kubeovn.io/v1
 kind: ProviderNetwork
