@@ -280,7 +280,7 @@ impl Test<'_> {
         let report: Value = serde_json::from_slice(&output.stdout)?;
         assert_eq!(report["installation"]["method"], method);
         let unsupported = report["unsupported"].as_array().unwrap().iter().map(|found| &found["objects"]);
-        assert_eq!(unsupported.collect::<Vec<_>>(), [&json!(["Vpc/probed"])]);
+        assert_eq!(json!(Vec::from_iter(unsupported)), json!([["Vpc/probed"], ["NetworkPolicy/bench/deny"]]));
         let rows = report["northbound"].to_string();
         assert!(rows.contains("ACL") && !rows.contains("delete Logical_Switch"), "{rows}");
         assert!(report["objects"]["recreate"].as_array().unwrap().contains(&json!("RoleBinding/ovn")));

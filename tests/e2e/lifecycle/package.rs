@@ -181,7 +181,7 @@ fn cli_installs_and_helm_adopts() -> Result<()> {
         let lab = &cluster.lab;
         cluster.kubectl(&["ko", "tls", "create"])?;
         let mut weir = Command::new(artifacts.join("bin/weir"));
-        weir.args(["-n", NAMESPACE, "manifests", "--tls", "--image", IMAGE, "--values"]);
+        weir.args(["-n", NAMESPACE, "manifests", "--image", IMAGE, "--values"]);
         api::apply(
             lab,
             &capture(weir.arg(install::values_file(lab, &three_members())?).current_dir(&artifacts))?,

@@ -281,11 +281,7 @@ fn from_the_first_release_to_helm_and_uninstall() -> Result<()> {
         assert_closed(cluster)?;
         let upgraded = ovs_pods(cluster)?;
         weir(cluster, "upgrade")?;
-        helm(
-            cluster,
-            "install",
-            "--take-ownership --server-side=false --set tls.enabled=false --wait --wait-for-jobs",
-        )?;
+        helm(cluster, "install", "--take-ownership --server-side=false --wait --wait-for-jobs")?;
         ensure!(
             ovs_pods(cluster)? == upgraded,
             "repeating the upgrade or adopting it restarted Open vSwitch"

@@ -17,7 +17,7 @@ use crate::util::output::say;
 const APP: &str = "weir-cleanup";
 
 /// The Node annotations that Weir writes. Those that users write stay.
-const ANNOTATIONS: [&str; 17] = [
+const ANNOTATIONS: [&str; 18] = [
     keys::ALLOCATED,
     keys::CHASSIS,
     keys::CIDR,
@@ -29,6 +29,7 @@ const ANNOTATIONS: [&str; 17] = [
     keys::LOAD_BALANCER_SUBNETS,
     keys::LOGICAL_SWITCH,
     keys::MAC_ADDRESS,
+    keys::OVS_VERSION,
     keys::POD_MTU,
     keys::PORT_NAME,
     keys::TUNNEL_IPS,

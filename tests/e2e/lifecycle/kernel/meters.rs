@@ -61,7 +61,7 @@ pub(super) fn a_ping_flood_obeys_a_routers_limit(cluster: &Cluster) -> Result<()
     connect_vpc(cluster, &namespace)?;
     let [pod] = start(&namespace, [("pinger", "n2", json!({crds::keys::LOGICAL_SWITCH: "tenant-pods"}))])?;
 
-    let outside = Vlan::V100.gateway(true);
+    let outside = Vlan::V100.host(true);
     let megabits = || {
         let flood = format!("ping -q -f -l 32 -s {BYTES} -w {SECONDS} {outside} || true");
         let summary = in_pod(cluster, &pod, &flood)?;
