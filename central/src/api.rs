@@ -246,8 +246,7 @@ impl Client {
 /// A change to a pod makes the kubelet update its volumes now, instead of within a minute or two.
 pub(crate) async fn refresh_volumes(api: &kube::Api<Pod>, pods: impl Iterator<Item = &Pod>) -> Result<()> {
     let now = SystemTime::UNIX_EPOCH.elapsed()?.as_millis().to_string();
-    let patch =
-        Patch::Merge(json!({"metadata": {"annotations": {"ovn.kubernetes.io/volumes-updated": now}}}));
+    let patch = Patch::Merge(json!({"metadata": {"annotations": {"ovn.kubernetes.io/tls-updated": now}}}));
 
     let params = PatchParams::default();
     let patches = pods.map(async |pod| api.patch_metadata(&pod.name_any(), &params, &patch).await);

@@ -97,15 +97,9 @@ fn it_refuses_new_problems_places_pods_and_fails_open(cluster: &Cluster) -> Resu
         ("create", with_address(&web), web.as_str()),
         ("create", with_address("10.1.2.3"), "10.1.2.3"),
         ("replace", deployment, "192.0.2.999"),
-        ("delete", subnet, "is in use by Pod example-underlay/"),
     ];
-    // A new webhook allows any order. One that an earlier release registered has no record, and stays strict.
-    try_out(cluster, "delete", &bad[3].1)?;
-    cluster.kubectl(&[
-        "annotate",
-        "validatingwebhookconfiguration/weir-webhook",
-        "weir.kubeovn.io/ordering-",
-    ])?;
+    // Manifests are deleted in any order.
+    try_out(cluster, "delete", &subnet)?;
     cluster.scale_controller(0)?;
     cluster.scale_controller(1)?;
     eventually("the webhook to be back", || refusal(cluster, "apply", &overlapping))?;
@@ -127,8 +121,6 @@ fn it_refuses_new_problems_places_pods_and_fails_open(cluster: &Cluster) -> Resu
         .filter(|it| it.0 != "replace")
         .try_for_each(|(verb, manifest, _)| try_out(cluster, verb, manifest).map(drop))?;
 
-    let any_order = "weir.kubeovn.io/ordering=any";
-    cluster.kubectl(&["annotate", "--overwrite", CONFIGURATIONS, "weir-webhook", any_order])?;
     cluster.scale_controller(1)?;
     expect_status(cluster, "ok", "the API server reaches")
 }
