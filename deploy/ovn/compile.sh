@@ -3,11 +3,13 @@
 
 jobs=-j$(nproc)
 
-# usage: install_tools [PACKAGE...]
+install_packages() {
+  DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io "$@"
+}
+
 install_tools() {
   apt-get update --error-on=any
-  DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io \
-    autoconf automake dpkg-dev gcc libc6-dev libcap-ng-dev libssl-dev libtool libunbound-dev make patch pkgconf python3 xz-utils "$@"
+  install_packages autoconf automake dpkg-dev gcc libc6-dev libcap-ng-dev libssl-dev libtool libunbound-dev make patch pkgconf python3 xz-utils
   eval "$(DEB_BUILD_MAINT_OPTIONS=hardening=+all DEB_CFLAGS_MAINT_STRIP=-g dpkg-buildflags --export=sh)"
 }
 

@@ -6,7 +6,8 @@ input=$1 output=$2
 # shellcheck source=deploy/ovn/compile.sh
 . "$(dirname "$0")/compile.sh"
 
-install_tools libdpdk-dev libnuma-dev libpcap-dev
+install_tools
+install_packages libdpdk-dev libnuma-dev libpcap-dev
 unpack_ovs "$input/source"
 
 cd /ovs
