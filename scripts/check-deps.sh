@@ -21,7 +21,7 @@ meta = json.load(open(sys.argv[1]))
 may_use = {"ovsdb": set(), "crds": set(), "secure": set(), "ovn-syntax": set(), "runtime": set(), "lab": set(),
            "dns": {"crds", "logging", "runtime"},
            "logging": set(), "central": {"crds", "logging", "ovsdb", "runtime", "secure"}, "monitor": {"logging", "ovsdb", "secure"},
-           "cni": {"crds"}, "host": {"crds"}, "cli": {"crds", "ovsdb"}, "e2e": {"lab", "crds", "ovsdb"},
+           "cni": {"crds"}, "host": {"crds"}, "cli": {"crds", "ovsdb", "secure"}, "e2e": {"lab", "crds", "ovsdb"},
            "daemon": {"cni", "crds", "host", "logging", "ovsdb", "runtime", "secure"},
            "gateway": {"crds", "host", "logging", "secure"}, "speaker": {"crds", "logging", "runtime", "secure"},
            "controller-core": {"crds", "ovn-syntax", "ovsdb"},
