@@ -30,6 +30,8 @@ forget_dpdk_settings() {
 configure_dpdk() {
     lines=$({
         echo dpdk-init=true
+        # Otherwise ovs-vswitchd names buses whose drivers the image lacks, and aborts. NICs named by MAC need it too.
+        echo dpdk-probe-at-init=true
         echo "${DPDK_CONFIG:-}"
         [ ! -f "$dpdk_folder/config.cfg" ] || cat "$dpdk_folder/config.cfg"
     } | settings)

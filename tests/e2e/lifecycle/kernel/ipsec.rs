@@ -137,7 +137,7 @@ impl Stage<'_> {
         self.ensure_only_esp(|| self.exchange())?;
         let rules = self.cluster.sh(&self.cluster.lab.node("n1")?, "iptables-save")?;
         for verdict in ["-j ACCEPT", "-j REJECT"] {
-            let covers_ike = |rule: &str| rule.contains(",500,4500 ") && rule.contains(verdict);
+            let covers_ike = |rule: &str| rule.contains(" 500,4500,") && rule.contains(verdict);
             ensure!(rules.lines().any(covers_ike), "pods can take or reach the ports of IKE: {rules}");
         }
         let status = self.cluster.kubectl(&["ko", "status"])?;
