@@ -8,7 +8,7 @@ LAB := target/debug/lab
 # A separate lab, so that tests can run beside `make lab`.
 E2E_LAB ?= e2e
 # One selection of packages gives dependencies one set of features, so that each is compiled once.
-NEXTEST := scripts/nextest.sh run --workspace
+NEXTEST := tests/tools/nextest.sh run --workspace
 # Unlike --tests, this includes the targets that plain `cargo test` leaves out.
 ALL_TESTS := --lib --bins --test '*'
 # In the profile of the tests, so that nothing is compiled twice.
@@ -16,7 +16,7 @@ TEST_PROGRAMS := --workspace --bins --profile test
 # What `make e2e` runs: modules, MODULE::PREFIX, or @PART of tests/e2e/plan.txt.
 E2E_FILES ?= @test @ci
 # The parts of `make test-extended`. Each is a target test-PART.
-PARTS ?= features combined faults ipv4 ipv6 start kind k3s rke2 ha nodes overload upgrade migrate plugins platforms versions package kernel datapath traffic ipvs ipsec wireguard evpn kubeadm cilium ovn secondary kubevirt egress racks interconnection storage dpdk sriov
+PARTS ?= features combined faults ipv4 ipv6 start kind k3s rke2 ha nodes overload upgrade migrate plugins platforms versions package uml kernel datapath traffic ipvs ipsec wireguard evpn kubeadm cilium ovn secondary kubevirt egress racks interconnection storage dpdk sriov
 # The default SUITEs are those of docs/reference/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol services affinity networking cyclonus1 cyclonus2 anp cnp
 # The daemon tests that depend on the datapath, for `make test-kernel`.
@@ -35,32 +35,32 @@ IMAGE_ARGS := BASE_IMAGE RUST_IMAGE GO_IMAGE CARGO_PROFILE OVN OVN_SKIP_PATCHES 
 BUILD_IMAGE = BUILDAH_LAYERS=true DOCKER_BUILDKIT=1 $(CONTAINER_TOOL) build $(if $(PLATFORM),--platform $(PLATFORM))
 # A Debian machine downloads OVN for its own platform, with its own mirror and settings. Otherwise the build does.
 HAS_DEBIAN_MIRROR = $(shell apt-get indextargets 'Origin: Debian' 'Label: Debian' 2>/dev/null | head -c 1)
-OVN_FILES = $(if $(or $(findstring /,$(OVN)),$(if $(PLATFORM),,$(HAS_DEBIAN_MIRROR))),scripts/ovn.sh '$(OVN)',true)
+OVN_FILES = $(if $(or $(findstring /,$(OVN)),$(if $(PLATFORM),,$(HAS_DEBIAN_MIRROR))),deploy/tools/ovn.sh '$(OVN)',true)
 build_args = $(foreach name,$(1),$(if $($(name)),--build-arg '$(name)=$($(name))'))
 DISTRIBUTIONS := test-start test-kind test-k3s test-rke2
 LIFECYCLE := test-ha test-nodes test-overload test-upgrade test-migrate test-plugins test-platforms test-versions test-package test-secondary test-kubevirt test-egress test-racks test-interconnection test-storage test-dpdk
 # Scripts that are older than the check.
 BEFORE_SHELLCHECK := cli/tests/fake-kubectl.sh cni/build-arm64.sh deploy/scripts/bridges.sh deploy/scripts/flows.sh \
-  deploy/scripts/start-ovn-central.sh deploy/scripts/start-ovs-ovn.sh scripts/bench-ovsdb.sh scripts/fuzz.sh tests/lab/guest-init.sh
+  deploy/scripts/start-ovn-central.sh deploy/scripts/start-ovs-ovn.sh tests/tools/bench-ovsdb.sh tests/tools/fuzz.sh tests/lab/guest-init.sh
 export CARGO_TERM_COLOR ?= never
 # An error's context says where it arose; a backtrace would bury it.
 export RUST_LIB_BACKTRACE ?= 0
 
-.PHONY: $(DISTRIBUTIONS) $(LIFECYCLE) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-sriov test-datapath test-traffic test-ipvs test-ipsec test-wireguard test-evpn test-kubeadm test-cilium build prepare basic-tools e2e-main ci lint-compiled lint-sources lint-tools check-unit doctests site list-parts qualify advisories
+.PHONY: $(DISTRIBUTIONS) $(LIFECYCLE) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-uml test-sriov test-datapath test-traffic test-ipvs test-ipsec test-wireguard test-evpn test-kubeadm test-cilium build prepare basic-tools e2e-main ci lint-compiled lint-sources lint-tools check-unit doctests site list-parts qualify advisories
 .PHONY: release image image-dpdk help kind kind-down lab lab-down check test lint unit e2e test-kernel conformance fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 20
 
 bootstrap:
-	@scripts/bootstrap.sh
-	@scripts/build-cache.sh restore
+	@tests/tools/bootstrap.sh
+	@tests/tools/build-cache.sh restore
 
 # It shares its dependencies with what is built next.
 LAB_PROGRAM_PROFILE := test
 lab lab-down: LAB_PROGRAM_PROFILE := dev
 $(LAB): bootstrap
-	@scripts/bootstrap.sh lab
+	@tests/tools/bootstrap.sh lab
 	@echo "== building the lab program"
 	@$(CARGO) build -q --workspace --bin lab --profile $(LAB_PROGRAM_PROFILE)
 
@@ -71,18 +71,18 @@ image: ## Build the image with buildah or docker (IMAGE, PLATFORM, OVN); see doc
 	  --build-arg UPDATED=$$today $(if $(OVN),--build-arg OVN_UPDATED=$$today) $(call build_args,$(IMAGE_ARGS)) $(IMAGE_FLAGS) .
 
 image-dpdk: image ## Build the variant for DPDK nodes, as IMAGE-dpdk; see docs/tasks/dpdk.md
-	files=$$($(if $(HAS_DEBIAN_MIRROR),scripts/ovn.sh '',true)) && \
+	files=$$($(if $(HAS_DEBIAN_MIRROR),deploy/tools/ovn.sh '',true)) && \
 	  $(BUILD_IMAGE) --file deploy/dpdk.Dockerfile --tag $(IMAGE)-dpdk --build-arg WEIR_IMAGE=$(IMAGE) $${files:+--build-context "ovn-files=$$files"} \
 	  $(call build_args,WEIR_DEBIAN_MIRROR WEIR_DEBIAN_SNAPSHOT) $(IMAGE_FLAGS) .
 
 release: image ## Write the image, the chart, the static CLI, SBOMs and checksums to RELEASE_DIR
-	@scripts/release.sh $(VERSION) $(RELEASE_DIR) $(IMAGE) $(CONTAINER_TOOL)
+	@deploy/tools/release.sh $(VERSION) $(RELEASE_DIR) $(IMAGE) $(CONTAINER_TOOL)
 
 kind: ## Create a kind cluster with Weir and the README's example; needs Docker, kind, kubectl and Helm
-	@scripts/kind.sh up $(IMAGE)
+	@deploy/tools/kind.sh up $(IMAGE)
 
 kind-down: ## Delete that cluster
-	@scripts/kind.sh down
+	@deploy/tools/kind.sh down
 
 lab: $(LAB) ## Start a two-node cluster with Weir and check it
 	@$(LAB) demo --nodes 2 --tenant-checks
@@ -94,13 +94,13 @@ tools: $(LAB) ## Install and build what tests need (cached for all clones)
 	@$(LAB) tools
 
 check: ## The fast loop, without root: lints, unit tests, and the interfaces of the last release
-	@scripts/stages.sh lint check-unit
+	@tests/tools/stages.sh lint check-unit
 
 test: ## Unit and integration tests, and the main features on a lab
-	@scripts/stages.sh prepare unit e2e-main
+	@tests/tools/stages.sh prepare unit e2e-main
 
 ci: ## What CI runs: `make test`, the lints, the doctests, and every other feature once on a lab
-	@scripts/ci.sh $(LAB) $(E2E_LAB)
+	@tests/tools/ci.sh $(LAB) $(E2E_LAB)
 
 # Installing the tools keeps only one CPU busy, and so do parts of the build.
 prepare: $(LAB)
@@ -110,39 +110,39 @@ basic-tools: $(LAB)
 	@$(LAB) tools --basic
 
 test-extended: ## All other tests, in parts (PARTS)
-	@scripts/stages.sh --keep-going $(addprefix test-,$(PARTS))
+	@tests/tools/stages.sh --keep-going $(addprefix test-,$(PARTS))
 
 list-parts:
 	@echo $(addprefix test-,$(PARTS))
 
 qualify: ## Run every test, conformance suite and soak-cluster, or ONLY some, and record the results; resumes. See docs/design/releasing.md
-	@scripts/qualify.sh 'ci $(addprefix test-,$(PARTS)) $(addprefix conformance-,$(SUITE)) $(SOAKS)' '$(patsubst test,ci,$(ONLY))'
+	@tests/tools/qualify.sh 'ci $(addprefix test-,$(PARTS)) $(addprefix conformance-,$(SUITE)) $(SOAKS)' '$(patsubst test,ci,$(ONLY))'
 
 advisories: bootstrap ## Check the dependencies against the RustSec database; needs the internet
-	@scripts/check-deps.sh advisories
+	@tests/tools/check-deps.sh advisories
 
 # Without MAKEFLAGS, Cargo uses every CPU instead of the two jobs of `prepare`.
 build: bootstrap ## Build all programs and tests; target/cargo-timings has the time of each
 	@MAKEFLAGS= $(CARGO) test --workspace --no-run $(ALL_TESTS) --timings
 	@MAKEFLAGS= $(CARGO) build $(TEST_PROGRAMS) --timings
-	@scripts/build-cache.sh save
+	@tests/tools/build-cache.sh save
 
 check-unit: bootstrap
 	@$(CARGO) build -q $(TEST_PROGRAMS)
-	@$(NEXTEST) --profile check --lib --bins --test names --test pages
+	@$(NEXTEST) --profile check --lib --bins --test names --test pages --test module_order
 
 doctests: $(LAB)
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test -q --workspace --doc
 
 lint-tools: bootstrap
-	@scripts/bootstrap.sh lint
+	@tests/tools/bootstrap.sh lint
 
 ui-tools: lint-tools
 	@cd cli/ui && { [ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --silent --no-audit --no-fund; }
 
 site: bootstrap ## Build the manual into target/site/html, and check its links
 	@echo "== the manual"
-	@scripts/site.sh
+	@tests/tools/site.sh
 
 # Most linters keep only one CPU busy.
 lint: bootstrap ui-tools ## Format, clippy, dependency policy, generated files, the manual's links
@@ -161,13 +161,13 @@ lint-sources: site
 	@echo "== shellcheck"
 	@shellcheck $(filter-out $(BEFORE_SHELLCHECK),$(wildcard $(shell git ls-files --cached --others --exclude-standard '*.sh')))
 	@echo "== actionlint"
-	@if command -v micromamba >/dev/null; then scripts/tool.sh actionlint 1.7.12; fi
+	@if command -v micromamba >/dev/null; then tests/tools/tool.sh actionlint 1.7.12; fi
 	@echo "== go vet"
 	@if command -v go >/dev/null; then CGO_ENABLED=0 go vet tests/e2e/tests/domain_names/clients/client.go; fi
 	@echo "== eslint, types, and whether cli/ui/dist is current"
 	@npm --prefix cli/ui run --silent lint
 	@echo "== dependency policy"
-	@MAKEFLAGS= scripts/check-deps.sh
+	@MAKEFLAGS= tests/tools/check-deps.sh
 
 unit: $(LAB) basic-tools ## Unit, property, golden and integration tests with real OVS and OVN (TEST_FLAGS, for nextest)
 	@echo "== unit and integration tests"
@@ -177,17 +177,17 @@ unit: $(LAB) basic-tools ## Unit, property, golden and integration tests with re
 
 e2e: $(LAB) tools ## End-to-end tests on a separate lab
 	@echo "== end-to-end tests"
-	@scripts/e2e.sh $(LAB) $(E2E_LAB) dual $(E2E_FILES)
+	@tests/tools/e2e.sh $(LAB) $(E2E_LAB) dual $(E2E_FILES)
 
 e2e-main: $(LAB)
 	@echo "== end-to-end tests of the main features"
-	@scripts/e2e.sh $(LAB) $(E2E_LAB) dual @test
+	@tests/tools/e2e.sh $(LAB) $(E2E_LAB) dual @test
 
 test-features test-combined test-faults: test-%: $(LAB) tools
-	@scripts/e2e.sh $(LAB) $(E2E_LAB) dual @$*
+	@tests/tools/e2e.sh $(LAB) $(E2E_LAB) dual @$*
 
 test-ipv4 test-ipv6: test-%: $(LAB) tools
-	@scripts/e2e.sh $(LAB) $(E2E_LAB)-$* $* @family
+	@tests/tools/e2e.sh $(LAB) $(E2E_LAB)-$* $* @family
 
 $(DISTRIBUTIONS): test-%: $(LAB) tools
 	@$(NEXTEST) --profile lab --test lifecycle --no-capture distributions::$*::
@@ -214,8 +214,14 @@ test-ovn: $(LAB) tools
 	@WEIR_OVN=stable WEIR_NEXT_OVN='$(OVN)' $(NEXTEST) --profile lab --test lifecycle --no-capture ovn::
 	@$(MAKE) --no-print-directory e2e OVN=stable E2E_FILES='@test @ci services::udp_affinity'
 
+# Any target whose labs are ordinary ones, as in `make uml-test-features`.
+uml-%: $(LAB) tools
+	@$(LAB) uml -- $(MAKE) --no-print-directory $*
+
+test-uml: uml-e2e-main
+
 # Not nextest, which would boot a guest for each test.
-DAEMON_TESTS = scripts/nextest.sh list --workspace --test integration --list-type binaries-only --message-format json | \
+DAEMON_TESTS = tests/tools/nextest.sh list --workspace --test integration --list-type binaries-only --message-format json | \
   python3 -c 'import json, sys; print(json.load(sys.stdin)["rust-binaries"]["daemon::integration"]["binary-path"])'
 test-kernel: $(LAB)
 	@program=$$($(DAEMON_TESTS)) && \
@@ -230,14 +236,14 @@ test-sriov: $(LAB) tools
 
 conformance: $(LAB) tools ## Outside suites (SUITE=network, netpol, services, affinity, networking, cyclonus1, cyclonus2, anp, cnp) or all of Weir's (SUITE=dual, ipv4, ipv6)
 	@for suite in $(SUITE); do \
-	  echo "== end-to-end tests, $$suite"; scripts/e2e.sh $(LAB) $(E2E_LAB)-$$suite $$suite || exit 1; done
+	  echo "== end-to-end tests, $$suite"; tests/tools/e2e.sh $(LAB) $(E2E_LAB)-$$suite $$suite || exit 1; done
 
 include tests/bench.mk tests/soak.mk
 
 # Needs a nightly toolchain and a C++ compiler.
 fuzz: export FUZZ_SECONDS ?= 3600
 fuzz: ## Fuzzers of the OVSDB client and the OVN text parsers, FUZZ_SECONDS=3600 each (nightly toolchain)
-	@scripts/fuzz.sh
+	@tests/tools/fuzz.sh
 
 shim: ## Build the static CNI executable
 	@$(CARGO) rustc -q -p cni --bin kube-ovn --profile dist -- -C target-feature=+crt-static -C relocation-model=static

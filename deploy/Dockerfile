@@ -14,7 +14,7 @@ COPY deploy/ovn/pinned.txt /
 
 # It comes first, so that a missing file or a patch that does not apply stops the build early.
 FROM ${BASE_IMAGE} AS ovn
-# The setting of scripts/ovn.sh. The default is the pinned OVN.
+# The setting of deploy/tools/ovn.sh. The default is the pinned OVN.
 ARG OVN=
 ARG OVN_SKIP_PATCHES=
 # `stable` keeps Debian's Open vSwitch beside an OVN that comes without one. Labs do that if the pinned files cannot be had.
@@ -23,16 +23,16 @@ ARG OVS=pinned
 ARG OVN_UPDATED=
 ARG WEIR_DEBIAN_MIRROR=
 ARG WEIR_DEBIAN_SNAPSHOT=
-COPY scripts/ovn.sh /weir/scripts/
+COPY deploy/tools/ovn.sh /weir/deploy/tools/
 COPY deploy/ovn/ /weir/deploy/ovn/
 COPY --from=ovn-files / /in/
 RUN set -eu; \
     mkdir /out; \
     folder=/in; \
-    if [ -f /in/pinned.txt ]; then folder=$(bash /weir/scripts/ovn.sh "$OVN"); fi; \
+    if [ -f /in/pinned.txt ]; then folder=$(bash /weir/deploy/tools/ovn.sh "$OVN"); fi; \
     if [ -n "$folder" ]; then bash /weir/deploy/ovn/packages.sh "$folder" /out; fi; \
     if [ "$OVS" = pinned ] && ! ls /out | grep -q '^openvswitch_'; then \
-        pinned=$(bash /weir/scripts/ovn.sh ""); \
+        pinned=$(bash /weir/deploy/tools/ovn.sh ""); \
         bash /weir/deploy/ovn/switch-package.sh "$pinned" /out; \
     fi
 
@@ -62,7 +62,7 @@ COPY . .
 RUN --mount=type=cache,id=weir-cargo,target=/cache,sharing=locked set -eu; \
     export CARGO_HOME=/cache/home CARGO_TARGET_DIR="/cache/$(uname -m)" CARGO_INCREMENTAL=0; \
     find . -type f -exec touch {} +; \
-    RUSTC_WORKSPACE_WRAPPER=/src/scripts/rustc-static.sh cargo build --locked --profile "$CARGO_PROFILE" --bins \
+    RUSTC_WORKSPACE_WRAPPER=/src/deploy/tools/rustc-static.sh cargo build --locked --profile "$CARGO_PROFILE" --bins \
         -p controller -p daemon -p cli -p central -p monitor -p gateway -p speaker -p dns -p cni; \
     case $CARGO_PROFILE in dev | test) cd "$CARGO_TARGET_DIR/debug" ;; *) cd "$CARGO_TARGET_DIR/$CARGO_PROFILE" ;; esac; \
     mkdir /out; \
@@ -141,5 +141,5 @@ ENV OVN_NORTHD_WAIT_FOR_CLIENTS=true
 
 FROM without-programs
 
-# Last, so that new programs rebuild nothing else. scripts/release.sh takes the CLI from this layer.
+# Last, so that new programs rebuild nothing else. deploy/tools/release.sh takes the CLI from this layer.
 COPY --from=programs /out/ /kube-ovn/

@@ -10,12 +10,12 @@ COPY deploy/ovn/pinned.txt /
 FROM ${WEIR_IMAGE} AS compiled
 ARG WEIR_DEBIAN_MIRROR=
 ARG WEIR_DEBIAN_SNAPSHOT=
-COPY scripts/ovn.sh /weir/scripts/
+COPY deploy/tools/ovn.sh /weir/deploy/tools/
 COPY deploy/ovn/ /weir/deploy/ovn/
 COPY --from=ovn-files / /in/
 RUN set -eu; \
     folder=/in; \
-    if [ -f /in/pinned.txt ]; then folder=$(bash /weir/scripts/ovn.sh ""); fi; \
+    if [ -f /in/pinned.txt ]; then folder=$(bash /weir/deploy/tools/ovn.sh ""); fi; \
     bash /weir/deploy/ovn/dpdk-switch.sh "$folder" /out
 
 FROM ${WEIR_IMAGE}

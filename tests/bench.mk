@@ -13,69 +13,69 @@ RIG = WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_LAB_PROGRAM=$(LAB)
 bench: bench-controller bench-rows bench-northd bench-data-plane bench-dpdk bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb ## All benchmarks; rewrites the tables and plots of docs/reference/performance.md and tests/bench/README.md
 
 bench-programs: $(LAB) tools
-	@scripts/bootstrap.sh bench
+	@tests/tools/bootstrap.sh bench
 	@$(CARGO) build -q --release --workspace --bin kube-ovn-controller --bin controller-bench
 
 bench-controller: bench-programs ## A controller beside a null writer, on a real API server and OVN (BENCH_NAME, BENCH_COMMAND, BENCH_FLAGS)
 	@$(RIG) target/release/controller-bench run $(BENCH_FLAGS) \
 	  --name '$(BENCH_NAME)' --output '$(BENCH_RESULTS)/$(shell tr 'A-Z ' a-z- <<<'$(BENCH_NAME)').json' -- $(BENCH_COMMAND)
-	@scripts/figures.sh summary target/release/controller-bench summary $(BENCH_RESULTS)
-	@scripts/figures.sh controller target/release/controller-bench report $(BENCH_RESULTS)
+	@tests/tools/figures.sh summary target/release/controller-bench summary $(BENCH_RESULTS)
+	@tests/tools/figures.sh controller target/release/controller-bench report $(BENCH_RESULTS)
 
 bench-rows: bench-programs ## What Weir's rows cost OVN in large clusters, beside those of the controller at the path BASELINE
-	@$(RIG) scripts/figures.sh rows target/release/controller-bench rows $(if $(BASELINE),--baseline=$(BASELINE)) -- $(BENCH_COMMAND)
+	@$(RIG) tests/tools/figures.sh rows target/release/controller-bench rows $(if $(BASELINE),--baseline=$(BASELINE)) -- $(BENCH_COMMAND)
 
 bench-northd: bench-programs ## ovn-northd's CPU time for one change, with and without its shortcuts
-	@$(RIG) scripts/figures.sh northd target/release/controller-bench rows --shapes=northd -- $(BENCH_COMMAND)
+	@$(RIG) tests/tools/figures.sh northd target/release/controller-bench rows --shapes=northd -- $(BENCH_COMMAND)
 
 bench-data-plane: export WEIR_LAB_PROFILE ?= release
 bench-data-plane: $(LAB) tools ## Throughput, requests and connections on kernel nodes, beside plain routing and plain OVS
-	@scripts/figures.sh data-plane $(NEXTEST) --profile lab --test lifecycle --no-capture kernel::data_plane::
+	@tests/tools/figures.sh data-plane $(NEXTEST) --profile lab --test lifecycle --no-capture kernel::data_plane::
 
 bench-dpdk: $(LAB) tools ## The packet rate of a vhost-user port beside that of a veth
-	@scripts/figures.sh dpdk $(NEXTEST) --profile lab --test lifecycle --no-capture --run-ignored only dpdk::
+	@tests/tools/figures.sh dpdk $(NEXTEST) --profile lab --test lifecycle --no-capture --run-ignored only dpdk::
 
 bench-tenants: bench-programs ## Up to 1,000 tenants, and then one more, on a real API server and OVN
-	@$(RIG) scripts/figures.sh tenants target/release/controller-bench tenants -- $(BENCH_COMMAND)
+	@$(RIG) tests/tools/figures.sh tenants target/release/controller-bench tenants -- $(BENCH_COMMAND)
 
 bench-last-hop: bench-programs ## From a new policy or endpoint to packets, at 10,000 pods and Services
-	@$(RIG) scripts/figures.sh last-hop target/release/controller-bench last-hop -- $(BENCH_COMMAND)
+	@$(RIG) tests/tools/figures.sh last-hop target/release/controller-bench last-hop -- $(BENCH_COMMAND)
 
 bench-nodes: bench-programs ## 1,000 nodes, with and without southbound relays
-	@$(RIG) scripts/figures.sh nodes target/release/controller-bench nodes -- $(BENCH_COMMAND)
+	@$(RIG) tests/tools/figures.sh nodes target/release/controller-bench nodes -- $(BENCH_COMMAND)
 
 bench-webhook: bench-programs ## Requests with and without the admission webhook, among 1,000 subnets
-	@$(RIG) scripts/figures.sh webhook target/release/controller-bench webhook -- $(BENCH_COMMAND)
+	@$(RIG) tests/tools/figures.sh webhook target/release/controller-bench webhook -- $(BENCH_COMMAND)
 
 bench-density: export WEIR_LAB_PROFILE ?= release
 bench-density: $(LAB) tools ## Pod starts and new policies on a two-node lab, after kube-burner's workloads
-	@scripts/figures.sh density $(NEXTEST) --profile lab --test lifecycle --no-capture density::
+	@tests/tools/figures.sh density $(NEXTEST) --profile lab --test lifecycle --no-capture density::
 
 bench-flows: export WEIR_LAB_PROFILE ?= release
 bench-flows: $(LAB) tools ## What flow records and domain names in policies cost, on a two-node lab
-	@scripts/figures.sh flows $(NEXTEST) --profile lab --test lifecycle --no-capture flows::
+	@tests/tools/figures.sh flows $(NEXTEST) --profile lab --test lifecycle --no-capture flows::
 
 bench-neighbors: export WEIR_LAB_PROFILE ?= release
 bench-neighbors: $(LAB) tools ## What a tenant at its limits costs another, on a two-node lab
-	@scripts/figures.sh neighbors $(NEXTEST) --profile lab --test lifecycle --no-capture neighbors::
+	@tests/tools/figures.sh neighbors $(NEXTEST) --profile lab --test lifecycle --no-capture neighbors::
 
 bench-scale: bootstrap ## The controller's core in memory: 150,000 pods, 10,000 Services and policies; IPAM
 	@$(CARGO) bench -q --workspace --bench ipam
-	@scripts/figures.sh scale $(CARGO) bench -q --workspace --bench scale
+	@tests/tools/figures.sh scale $(CARGO) bench -q --workspace --bench scale
 
 bench-growth: bootstrap ## The core's work for one change of each kind, among 500 and 5,000 objects
-	@WEIR_BENCH_ONLY=growth scripts/figures.sh growth $(CARGO) bench -q --workspace --bench scale
+	@WEIR_BENCH_ONLY=growth tests/tools/figures.sh growth $(CARGO) bench -q --workspace --bench scale
 
 bench-cni: $(LAB) tools shim ## Time CNI ADD and DEL against real OVS and OVN
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_BENCH_PLUGIN="$(CURDIR)/target/dist/kube-ovn" \
-	  scripts/figures.sh cni $(CARGO) bench -q --workspace --bench add
+	  tests/tools/figures.sh cni $(CARGO) bench -q --workspace --bench add
 
 bench-proxy: $(LAB) tools ## The kube-proxy replacement beside kube-proxy, at 1,000 and 10,000 Services
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_KUBE_PROXY="$$($(LAB) programs)/kube-proxy" \
-	  scripts/figures.sh proxy $(CARGO) bench -q --workspace --bench proxy
+	  tests/tools/figures.sh proxy $(CARGO) bench -q --workspace --bench proxy
 
 bench-gateway: $(LAB) tools ## Time and memory of the gateway agent with 100 and 1,000 NAT rules
-	@scripts/figures.sh gateway $(CARGO) bench -q --workspace --bench apply
+	@tests/tools/figures.sh gateway $(CARGO) bench -q --workspace --bench apply
 
 bench-ovsdb: $(LAB) tools ## Compare the OVSDB client with ovn-nbctl and Python; see tests/bench/README.md
-	@scripts/bench-ovsdb.sh
+	@tests/tools/bench-ovsdb.sh

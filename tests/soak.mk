@@ -22,7 +22,7 @@ soak-e2e: export WEIR_OUTAGE_SECONDS ?= 600
 soak-e2e: export WEIR_RECREATIONS ?= 1000
 soak-e2e: export WEIR_BURST ?= 500
 soak-e2e: $(LAB) tools ## In a cluster: a ten-minute database outage, 1,000 recreated pods, a burst of 500
-	@scripts/e2e.sh $(LAB) $(E2E_LAB)-soak dual outage scale
+	@tests/tools/e2e.sh $(LAB) $(E2E_LAB)-soak dual outage scale
 
 # A release build, since 1,000 seeds would otherwise take a day.
 soak-controller: export WEIR_SIM_SEEDS ?= 1000

@@ -1,7 +1,7 @@
 //! `weir`: installs Weir and inspects a running cluster. As `kubectl-ko`, it replaces Kube-OVN's kubectl
 //! plugin.
 //!
-//! A module imports only those that are declared before it; `scripts/check-deps.sh` checks that.
+//! A module imports only those that are declared before it; `tests/manual/tests/module_order.rs` checks that.
 
 // Text, JSON and standard output.
 mod util;
@@ -20,6 +20,9 @@ mod health;
 
 // The changes of traffic that an upgrade or a migration must have accepted.
 mod changes;
+
+// The chart values that suit a cluster, and their installation.
+mod setup;
 
 // One module per command.
 mod commands;

@@ -70,7 +70,7 @@ fn migrate_reads_both_files_and_writes_values_for_helm() {
     let arguments = ["migrate", "--from-manifests", installed.path().to_str().unwrap(), "--values"];
 
     let values = weir(&arguments, "\u{feff}logLevel: 'off'\nflows: {enabled: on}\n---\n").unwrap();
-    for expected in ["logLevel: 'off'\n", "flows:\n  enabled: true\n", "  - --enable-np=true\n"] {
+    for expected in ["logLevel: \"off\"\n", "flows:\n  enabled: true\n", "  - --enable-np=true\n"] {
         assert!(values.contains(expected), "{values}");
     }
 }

@@ -48,16 +48,16 @@ pub struct Route {
 pub struct Dns {
     /// Name servers, in order of preference.
     #[serde(default, deserialize_with = "null_as_default", skip_serializing_if = "Vec::is_empty")]
-    pub nameservers: Vec<String>,
+    pub(crate) nameservers: Vec<String>,
     /// Local domain.
     #[serde(default, deserialize_with = "null_as_default", skip_serializing_if = "String::is_empty")]
-    pub domain: String,
+    pub(crate) domain: String,
     /// Search domains.
     #[serde(default, deserialize_with = "null_as_default", skip_serializing_if = "Vec::is_empty")]
-    pub search: Vec<String>,
+    pub(crate) search: Vec<String>,
     /// Resolver options.
     #[serde(default, deserialize_with = "null_as_default", skip_serializing_if = "Vec::is_empty")]
-    pub options: Vec<String>,
+    pub(crate) options: Vec<String>,
 }
 
 impl Dns {

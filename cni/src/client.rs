@@ -13,16 +13,16 @@ const MAX_HEADERS: usize = 64;
 
 /// What the agent answered.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Answer {
+pub(crate) struct Answer {
     /// HTTP status.
-    pub status: u16,
+    pub(crate) status: u16,
     /// Body, decoded.
-    pub body: Vec<u8>,
+    pub(crate) body: Vec<u8>,
 }
 
 /// Why a request failed.
 #[derive(Debug)]
-pub enum ClientError {
+pub(crate) enum ClientError {
     /// The socket is missing or refuses connections.
     Unreachable(io::Error),
     /// The deadline passed.
@@ -64,7 +64,7 @@ impl Deadline {
 ///
 /// # Errors
 /// See [`ClientError`].
-pub fn exchange(
+pub(crate) fn exchange(
     path: &Path,
     method: &str,
     target: &str,

@@ -16,7 +16,7 @@ pub struct NetConf {
     /// The network's name.
     pub name: String,
     /// `kube-ovn`, or the plugin that delegates IPAM to Weir.
-    pub plugin: String,
+    pub(crate) plugin: String,
     /// The agent's unix socket.
     pub server_socket: String,
     /// Provider, never empty.
@@ -42,14 +42,14 @@ pub struct NetConf {
     /// The hardware address that the runtime asks for (capability `mac`).
     pub runtime_mac: String,
     /// What an earlier ADD answered, for CHECK and DEL.
-    pub prev_result: Option<Value>,
+    pub(crate) prev_result: Option<Value>,
     /// Attachments that the runtime knows, for GC. `None`: the key is absent, which is not the same as an empty list.
     pub valid_attachments: Option<Vec<Attachment>>,
 }
 
 impl NetConf {
     /// Whether another plugin creates the interface and uses Weir only for IPAM.
-    pub fn is_delegate(&self) -> bool {
+    pub(crate) fn is_delegate(&self) -> bool {
         self.plugin != PLUGIN_TYPE
     }
 }
@@ -122,7 +122,7 @@ struct RawAttachment {
 }
 
 /// Reads only `cniVersion`, for VERSION and for printing errors about a configuration that is otherwise wrong.
-pub fn version_text(stdin: &[u8]) -> Option<String> {
+pub(crate) fn version_text(stdin: &[u8]) -> Option<String> {
     read_json(stdin).ok()?.get("cniVersion")?.as_str().filter(|text| !text.is_empty()).map(str::to_owned)
 }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 /// A verb of the CNI specification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verb {
+pub(crate) enum Verb {
     /// Make an interface.
     Add,
     /// Remove it.
@@ -49,7 +49,7 @@ pub struct Environment {
     /// `CNI_ARGS`.
     pub args: String,
     /// `CNI_NETNS_OVERRIDE` is set to something true: the pod's namespace may be the plugin's own.
-    pub netns_override: bool,
+    pub(crate) netns_override: bool,
 }
 
 /// The Kubernetes part of `CNI_ARGS`.
@@ -89,7 +89,7 @@ impl Environment {
     ///
     /// # Errors
     /// Code 4: an unknown verb, or a variable that is missing or malformed. DEL does not need the namespace.
-    pub fn verb(&self) -> Result<Verb, CniError> {
+    pub(crate) fn verb(&self) -> Result<Verb, CniError> {
         let verb = Verb::parse(&self.command).ok_or_else(|| {
             invalid(format!("unknown CNI_COMMAND: {:?}", self.command))
                 .remedy("the runtime has to call ADD, DEL, CHECK, GC, STATUS or VERSION")
@@ -134,7 +134,7 @@ impl Environment {
     }
 
     /// Path of the pod's namespace.
-    pub fn netns_path(&self) -> PathBuf {
+    pub(crate) fn netns_path(&self) -> PathBuf {
         PathBuf::from(&self.netns)
     }
 }

@@ -6,11 +6,9 @@ use std::fmt;
 /// The CNI error codes that Weir uses.
 pub mod code {
     /// The configuration's version is not supported, or has no such verb.
-    pub const INCOMPATIBLE_VERSION: u32 = 1;
+    pub(crate) const INCOMPATIBLE_VERSION: u32 = 1;
     /// A variable in the environment is missing or unusable.
     pub const INVALID_ENVIRONMENT: u32 = 4;
-    /// Reading or writing failed.
-    pub const IO_FAILURE: u32 = 5;
     /// The configuration or a response is malformed.
     pub const DECODING_FAILURE: u32 = 6;
     /// The configuration lacks something or contradicts itself.
@@ -18,11 +16,11 @@ pub mod code {
     /// The pod's namespace is the one that the plugin itself runs in.
     pub const INVALID_NETNS: u32 = 8;
     /// A transient failure; the runtime should retry.
-    pub const TRY_AGAIN: u32 = 11;
+    pub(crate) const TRY_AGAIN: u32 = 11;
     /// STATUS: ADD can't be served now.
-    pub const NOT_AVAILABLE: u32 = 50;
+    pub(crate) const NOT_AVAILABLE: u32 = 50;
     /// STATUS: ADD can't be served now, and pods that exist may have limited connectivity.
-    pub const LIMITED: u32 = 51;
+    pub(crate) const LIMITED: u32 = 51;
     /// Anything else (first code free for plugins is 100; the reference library uses this one).
     pub const INTERNAL: u32 = 999;
 }
@@ -33,7 +31,7 @@ pub struct CniError {
     /// One of [`code`], or what the agent chose.
     pub code: u32,
     /// One short sentence.
-    pub msg: String,
+    pub(crate) msg: String,
     /// The circumstances and, after them, the remedy.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub details: String,
@@ -66,7 +64,7 @@ impl CniError {
     }
 
     /// The JSON object for standard output.
-    pub fn to_json(&self, cni_version: &str) -> String {
+    pub(crate) fn to_json(&self, cni_version: &str) -> String {
         #[derive(Serialize)]
         struct Printed<'a> {
             #[serde(rename = "cniVersion")]

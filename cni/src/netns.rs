@@ -22,7 +22,7 @@ const SYSCTLS: [(&str, &str); 4] = [
 /// # Errors
 /// Code 4 if the namespace does not exist. Code 8 if it is the host's, unless `allow_own`, in which case
 /// nothing is set. Code 999 if a sysctl fails for a reason other than being missing or forbidden.
-pub fn prepare(path: &Path, allow_own: bool) -> Result<(), CniError> {
+pub(crate) fn prepare(path: &Path, allow_own: bool) -> Result<(), CniError> {
     let unusable = |error: io::Error| {
         CniError::new(code::INVALID_ENVIRONMENT, "CNI_NETNS is not a network namespace")
             .details(format!("{}: {error}", path.display()))

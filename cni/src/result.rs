@@ -26,7 +26,7 @@ struct Via {
 ///
 /// # Errors
 /// Code 999 for an invalid address, prefix or gateway. Code 7 for a malformed `prevResult`.
-pub fn build(conf: &NetConf, netns: &str, response: &CniResponse) -> Result<Value, CniError> {
+pub(crate) fn build(conf: &NetConf, netns: &str, response: &CniResponse) -> Result<Value, CniError> {
     let addresses = response
         .addresses()
         .iter()
@@ -202,7 +202,7 @@ fn internal(what: &str, text: &str) -> CniError {
 }
 
 /// What CHECK has to find, from `prevResult` (its shape from 0.3.0 on; CHECK does not exist before 0.4.0).
-pub fn expected(prev_result: &Value, ifname: &str, netns: &str) -> ExpectedState {
+pub(crate) fn expected(prev_result: &Value, ifname: &str, netns: &str) -> ExpectedState {
     let list =
         |key: &str| prev_result.get(key).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
     let text =

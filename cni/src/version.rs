@@ -20,10 +20,10 @@ pub enum Version {
 }
 
 /// What VERSION lists.
-pub const SUPPORTED: [&str; 7] = ["0.1.0", "0.2.0", "0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"];
+pub(crate) const SUPPORTED: [&str; 7] = ["0.1.0", "0.2.0", "0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"];
 
 /// The newest version we speak.
-pub const CURRENT: &str = "1.1.0";
+pub(crate) const CURRENT: &str = "1.1.0";
 
 impl Version {
     /// Reads `cniVersion`; a configuration without it means 0.2.0, as that version's text has it. `None`: not supported.

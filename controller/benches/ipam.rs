@@ -4,7 +4,7 @@
 //! /64 that costs no more than an IPv4 /24. Times are this thread's CPU time, so other load affects them only
 //! through caches.
 
-#![allow(clippy::expect_used, missing_docs)]
+#![allow(clippy::expect_used)]
 
 #[path = "scale/cpu.rs"]
 mod cpu;

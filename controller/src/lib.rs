@@ -43,7 +43,3 @@ mod webhook;
 mod flows;
 
 pub mod run;
-
-mod compat;
-#[doc(hidden)]
-pub use compat::*;

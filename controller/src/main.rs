@@ -4,7 +4,6 @@ use std::process::ExitCode;
 
 use controller::flags::Flags;
 use controller::flags::settings::Settings;
-use controller::telemetry::logs;
 
 /// The pipeline makes many small allocations. With the libc allocator they take a third of the CPU time.
 #[global_allocator]
@@ -33,22 +32,17 @@ fn main() -> ExitCode {
 }
 
 fn start(flags: &Flags) -> Result<ExitCode, String> {
-    let env = |name: &str| flags.instead_of(name).or_else(|| std::env::var(name).ok());
-    let set = |name: &str| env(name).filter(|value| !value.is_empty());
-    let format = match set("WEIR_LOG_FORMAT").unwrap_or_else(|| flags.log_format().to_owned()).as_str() {
-        "text" => logs::Format::Text,
-        "json" => logs::Format::Json,
-        other => return Err(format!("--log-format: `{other}` is unknown; use text or json")),
-    };
-    logs::start(format, set("WEIR_LOG").as_deref(), flags.verbosity())?;
+    let env = |name: &str| std::env::var(name).ok();
+    flags.start_logging(env)?;
     for warning in flags.warnings() {
         tracing::warn!("{warning}");
     }
     if !flags.tolerated().is_empty() {
         tracing::info!(flags = ?flags.tolerated(), "klog flags are ignored; logs go to stderr");
     }
+
     let settings = Settings::new(flags, env).map_err(|error| error.to_string())?;
-    let options = flags.options(env).map_err(|error| error.to_string())?;
+
     // Fails only if a provider is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
     // At least two threads, so that Lease renewal never waits behind another task.
@@ -58,11 +52,8 @@ fn start(flags: &Flags) -> Result<ExitCode, String> {
         .enable_all()
         .build()
         .map_err(|error| format!("runtime: {error}"))?;
-    let code = runtime.block_on(controller::run::process::run_with_options(
-        settings,
-        options,
-        controller_core::compile::compile,
-    ))?;
+
+    let code = runtime.block_on(controller::run::run(settings))?;
     // Do not let remaining tasks delay the exit.
     runtime.shutdown_timeout(std::time::Duration::from_millis(200));
     Ok(code)

@@ -9,7 +9,7 @@ pub(crate) type Question = Box<dyn FnOnce(&Core) + Send>;
 pub(crate) struct Questions(pub(crate) mpsc::Sender<Question>);
 
 impl Questions {
-    /// `None` once the event loop has ended. `read` blocks that loop, so it must be short.
+    /// `None` once the event loop has ended. `read` blocks that loop while it runs.
     pub(crate) async fn ask<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Core) -> T + Send + 'static,

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use controller::api::diagnostics::{self, Source};
-use controller_core::model::facts::{Kind, ObjectRef};
+use controller_core::model::compiled::{Kind, ObjectRef};
+use controller_core::model::watched::Object;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
@@ -30,6 +31,9 @@ impl Source for Fixed {
     }
     fn explain(&self, object: ObjectRef) -> BoxFuture<'_, Option<Value>> {
         Box::pin(async move { (object.kind != Kind::Node).then(|| json!({"object": object.to_string()})) })
+    }
+    fn preview(&self, _: Vec<Object>) -> BoxFuture<'_, Option<Value>> {
+        Box::pin(async { Some(Value::Null) })
     }
     fn counters(&self) -> BoxFuture<'_, Option<Value>> {
         Box::pin(async { Some(json!({"compiled": 7})) })

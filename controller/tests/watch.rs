@@ -7,7 +7,7 @@ use std::time::Duration;
 use controller::kube::client::Api;
 use controller::kube::watch::{Delivery, WINDOW, WINDOW_GRACE, Watches};
 use controller::telemetry::metrics::WatchStatus;
-use controller_core::model::facts::{Kind, ObjectRef};
+use controller_core::model::compiled::{Kind, ObjectRef};
 use controller_core::model::io::Input;
 use controller_core::model::resource::Resource;
 use serde_json::{Value, json};
@@ -28,7 +28,7 @@ impl Rig {
     fn start(api: FakeApi, kinds: &[Kind]) -> Self {
         let (sender, inputs) = mpsc::channel(1_024);
         let stop = CancellationToken::new();
-        let resources = kinds.iter().map(|kind| Resource::of(*kind).unwrap()).collect();
+        let resources = kinds.iter().map(|kind| Resource::of(*kind)).collect();
         let watches = Watches::start(&Api::new(api.client()), resources, &sender, &stop);
         Self { api, inputs, watches, stop }
     }
@@ -241,7 +241,7 @@ async fn bad_objects_are_skipped_counted_and_keep_their_last_good_version() {
 #[tokio::test(start_paused = true)]
 async fn a_kind_that_is_not_installed_is_tolerated_and_found_later() {
     let vips = "/apis/kubeovn.io/v1/vips";
-    let kind = Kind::Other("vips");
+    let kind = Kind::Vip;
     let api = fake::api();
     api.uninstall(vips);
     let mut rig = Rig::start(api, &[kind]);
@@ -339,7 +339,7 @@ async fn a_role_of_an_older_kube_ovn_does_not_stop_the_rest() {
     // A kind that rows depend on is not taken for empty.
     for (kind, path, taken_for_empty) in [
         (Kind::ServiceCidr, "/apis/networking.k8s.io/v1/servicecidrs", true),
-        (Kind::Other("bgp-confs"), "/apis/kubeovn.io/v1/bgp-confs", false),
+        (Kind::BgpConf, "/apis/kubeovn.io/v1/bgp-confs", false),
     ] {
         let api = fake::api();
         api.install(path);
@@ -347,7 +347,7 @@ async fn a_role_of_an_older_kube_ovn_does_not_stop_the_rest() {
         let mut rig = Rig::start(api, &[kind]);
         match rig.next().await {
             first if taken_for_empty => assert!(listed(first).is_empty()),
-            first => assert_eq!(format!("{first:?}"), format!("{:?}", Input::unreadable(kind))),
+            first => assert_eq!(format!("{first:?}"), format!("{:?}", Input::Unreadable(kind))),
         }
         assert!(rig.status(kind).loaded && rig.status(kind).problem.unwrap().contains("ClusterRole"));
         rig.silent_for(Duration::from_secs(300)).await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ipnet::{IpNet, Ipv4Net};
 use serde::{Deserialize, Serialize};
 
-use crate::spec::SecretKey;
+use crate::SecretKey;
 use crate::{BgpConfSpec, EvpnConfSpec};
 
 /// The key of a gateway's ConfigMap that holds its [`Routing`].
@@ -26,7 +26,6 @@ pub const MAX_ENTRIES: usize = 32;
 /// The settings that the sessions with some neighbors share. All are safe to write into FRR's configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Peering {
     /// The own AS number.
     pub local_as: u32,
@@ -156,7 +155,6 @@ fn seconds(field: &str, text: &str, least: u16) -> Result<Option<u16>, String> {
 /// A layer 3 VPN.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Evpn {
     /// Its VXLAN network identifier.
     pub vni: u32,
@@ -217,7 +215,6 @@ fn route_target(text: &str) -> Option<String> {
 /// What a gateway pod announces and learns.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Routing {
     /// Its sessions.
     pub peering: Option<Peering>,
@@ -241,7 +238,6 @@ pub struct Routing {
 /// The state of a session.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Session {
     /// The neighbor's address.
     pub peer: String,

@@ -31,7 +31,6 @@ pub const MAX_NODE_BYTES: usize = 8 << 20;
 /// What happened to a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Verdict {
     /// It passed.
     #[default]
@@ -55,7 +54,6 @@ impl Verdict {
 
 /// The pod at whose port a connection was seen. It is empty for the node itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Local {
     /// Its namespace.
     pub namespace: String,
@@ -72,7 +70,6 @@ pub struct Local {
 
 /// What connections that count as one have in common. The source port is left out.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Connection {
     /// Where it was seen.
     pub local: Arc<Local>,
@@ -113,7 +110,6 @@ pub type Record = (Connection, i64, u32);
 /// A request for records.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Query {
     /// The first second, as a Unix time. If it is not positive, it counts from `to`.
     pub from: i64,
@@ -133,7 +129,6 @@ pub struct Query {
 
 /// An answer, with a node's [`Record`]s or the API's [`Flow`]s.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Batch<T> {
     /// The oldest first.
     pub items: Vec<T>,
@@ -156,7 +151,6 @@ impl<T> Batch<T> {
 /// One end of a [`Flow`]. What is unknown, or belongs to a namespace that was not asked for, is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct End {
     /// Its IP address.
     pub address: String,
@@ -181,7 +175,6 @@ pub struct End {
 /// What decided about a connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Rule {
     /// The object's kind. `Default` says that no rule applied, `Unknown` that it is gone, and `Open` that the connection
     /// began earlier.
@@ -209,7 +202,6 @@ impl fmt::Display for Rule {
 /// A record in the terms of Kubernetes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Flow {
     /// In RFC 3339 and UTC.
     pub time: String,

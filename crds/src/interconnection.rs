@@ -15,7 +15,6 @@ pub const MEMBERSHIP: &str = "weir-ic";
 /// An availability zone, and where it is registered.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Zone {
     /// Its name.
     pub name: String,
@@ -32,7 +31,6 @@ pub struct Zone {
 /// The checked settings, with what they depend on in the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Membership {
     /// This cluster.
     pub zone: Zone,
@@ -49,7 +47,6 @@ pub struct Membership {
 /// The value of the annotation [`crate::keys::IC_STATE`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct State {
     /// The other zones that have a gateway.
     pub zones: Vec<String>,
@@ -67,7 +64,6 @@ pub struct State {
 /// Which addresses belong to which zone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Routing {
     /// This cluster's zone.
     pub zone: String,

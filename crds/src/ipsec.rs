@@ -12,7 +12,6 @@ pub const SECRET: &str = "ovn-ipsec-ca";
 /// What `ovn-central` publishes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ClusterState {
     /// The trusted CAs in PEM format, beginning with the one that signs.
     pub cacert: String,
@@ -35,7 +34,6 @@ impl ClusterState {
 /// The value of a Node's annotation [`crate::keys::IPSEC`]. CAs are named by their fingerprints.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct NodeState {
     /// The CAs that the node's IKE daemon has loaded.
     pub trusts: Vec<String>,

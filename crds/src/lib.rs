@@ -1,7 +1,9 @@
 //! Types and names shared by all of Weir: the kinds of `kubeovn.io/v1` ([`kinds`]), annotation and label
 //! keys, OVN row names, and address parsing. The crate does no I/O.
 //!
-//! [`schema`] defines the CRDs, which `crds-gen` prints as YAML.
+//! The CRDs are derived from the kinds' types, and `crds-gen` prints them as YAML.
+
+#![warn(missing_docs)]
 
 #[macro_use]
 mod object;
@@ -22,17 +24,16 @@ pub mod ovn_release;
 pub mod protected;
 pub mod routed;
 pub mod scale;
-pub mod schema;
+mod schema;
 pub mod selector;
 pub mod service_link;
 pub mod source_ports;
-pub mod spec;
 pub mod spelling;
 mod unreadable;
 pub mod yaml;
 
 pub use kinds::*;
-pub use object::{Kind, KindInfo, Scope};
+pub use object::{AddedFields, Kind, KindInfo, Scope};
 
 /// API group of all kinds.
 pub const GROUP: &str = "kubeovn.io";

@@ -189,7 +189,7 @@ fn entries(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// First and last usable address: network+1 to broadcast−1; in a /31 and /32 all.
-pub fn usable_v4(net: &Ipv4Net) -> (Ipv4Addr, Ipv4Addr) {
+fn usable_v4(net: &Ipv4Net) -> (Ipv4Addr, Ipv4Addr) {
     let (first, last) = (net.network().to_bits(), net.broadcast().to_bits());
     let inset = u32::from(net.prefix_len() < 31);
     (Ipv4Addr::from_bits(first + inset), Ipv4Addr::from_bits(last - inset))
@@ -197,7 +197,7 @@ pub fn usable_v4(net: &Ipv4Net) -> (Ipv4Addr, Ipv4Addr) {
 
 /// First and last usable address: like IPv4's, the last address of the network is
 /// left out too; in a /127 and /128 all.
-pub fn usable_v6(net: &Ipv6Net) -> (Ipv6Addr, Ipv6Addr) {
+fn usable_v6(net: &Ipv6Net) -> (Ipv6Addr, Ipv6Addr) {
     let (first, last) = (net.network().to_bits(), net.broadcast().to_bits());
     let inset = u128::from(net.prefix_len() < 127);
     (Ipv6Addr::from_bits(first + inset), Ipv6Addr::from_bits(last - inset))

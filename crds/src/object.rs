@@ -1,12 +1,13 @@
 //! Macros that declare the resource types.
 //!
-//! `object!` declares a part of a resource. Absent or null fields read as their default, and unknown ones are
-//! skipped. Defaults are omitted on writing, except where Kube-OVN always writes them. `resource!` declares a
-//! whole resource.
+//! `object!` declares the parts of a resource, and `resource!` a whole resource. The CRDs are derived from both, so
+//! `kubectl explain` and the manual print their comments. [`crate::schema`] has the attributes that fields can state.
 //!
 //! The `kube` derive is not used because it requires `spec`, which the schemas leave optional.
 
 use serde::{Deserialize, Deserializer};
+
+use crate::schema::{Column, Schema};
 
 /// Whether objects of a kind live in a namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -17,9 +18,8 @@ pub enum Scope {
     Namespaced,
 }
 
-/// Facts about a kind that programs need without its schema: what to watch and
-/// where a condition can be written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A kind's names and the other parts of its CRD.
+#[derive(Clone, Copy, Debug)]
 pub struct KindInfo {
     /// Kind, for instance `VpcDns`.
     pub kind: &'static str,
@@ -36,20 +36,39 @@ pub struct KindInfo {
     /// The kind has a `status` subresource. Without it, status (if any) is a plain
     /// field of the object.
     pub has_status_subresource: bool,
+    /// What an object of the kind is, in one sentence.
+    pub purpose: &'static str,
+    /// The kind's page in `docs/tasks`, without `.md`.
+    pub guide: &'static str,
+    /// The kind has a `scale` subresource: replicas in its spec, replicas and selector in its status.
+    pub(crate) scale: bool,
+    pub(crate) columns: &'static [Column],
+    /// The restrictions on `metadata.name`.
+    pub(crate) name_rules: &'static [fn(&mut Schema)],
+    pub(crate) spec: fn() -> Schema,
+    pub(crate) status: fn() -> Schema,
 }
 
 /// A custom resource of this crate.
 pub trait Kind: kube_core::Resource<DynamicType = ()> {
-    /// Its spec.
-    type Spec;
-    /// Its status; [`NoStatus`](crate::NoStatus) for kinds without one.
-    type Status;
     /// Facts about the kind.
     const INFO: KindInfo;
-    /// The spec, default when the object has none.
-    fn spec(&self) -> &Self::Spec;
-    /// The status, default when the object has none.
-    fn status(&self) -> &Self::Status;
+}
+
+/// The spec of a kind of Kube-OVN to which Weir adds fields.
+pub trait AddedFields: Clone + Default {
+    /// This spec with the added fields of another.
+    fn with_added_of(self, other: &Self) -> Self;
+
+    /// This spec with defaults in the added fields.
+    fn without_added(self) -> Self {
+        self.with_added_of(&Self::default())
+    }
+
+    /// This spec with defaults in Kube-OVN's fields.
+    fn only_added(&self) -> Self {
+        Self::default().with_added_of(self)
+    }
 }
 
 /// A resource whose spec still has the user's spelling.
@@ -76,47 +95,66 @@ pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// Declares a part of a resource. Fields in the `always { … }` group are written
-/// even when they hold their default.
+/// Declares parts of a resource. Absent or null fields read as their default, and unknown ones are skipped. Defaults
+/// are omitted on writing.
+///
+/// Fields in a leading `always { … }` group are written even when they hold their default, as Kube-OVN does. Weir's
+/// fields in a spec of Kube-OVN go into a final `added { … }` group: see [`AddedFields`] and [`crate::unreadable`].
 macro_rules! object {
-    (
+    ($(
         $(#[$meta:meta])*
         pub struct $name:ident {
-            $( always { $( $(#[$ameta:meta])* pub $afield:ident : $atype:ty ),* $(,)? } )?
-            $( $(#[$fmeta:meta])* pub $field:ident : $type:ty ),* $(,)?
+            $( always { $( $(#[$always_meta:meta])* pub $always:ident : $always_type:ty, )* } )?
+            $( $(#[$field_meta:meta])* pub $field:ident : $field_type:ty, )*
+            $( added { $( $(#[$added_meta:meta])* pub $added:ident : $added_type:ty, )* } )?
         }
-    ) => {
-        $(#[$meta])*
-        #[derive(Clone, Debug, Default, PartialEq, ::serde::Serialize, ::serde::Deserialize)]
+    )*) => {$(
+        #[derive(Clone, Debug, Default, PartialEq, ::serde::Serialize, ::serde::Deserialize, ::schemars::JsonSchema)]
         #[serde(rename_all = "camelCase", default)]
+        $(#[$meta])*
         pub struct $name {
-            $( $(
-                $(#[$ameta])*
+            $($(
+                $(#[$always_meta])*
                 #[serde(deserialize_with = "crate::object::null_as_default")]
-                pub $afield: $atype,
-            )* )?
+                // Otherwise the Rust default would become the schema's, and the API server would fill it in.
+                #[schemars(skip_serializing_if = "crate::object::is_default")]
+                pub $always: $always_type,
+            )*)?
             $(
-                $(#[$fmeta])*
-                #[serde(
-                    deserialize_with = "crate::object::null_as_default",
-                    skip_serializing_if = "crate::object::is_default"
-                )]
-                pub $field: $type,
+                $(#[$field_meta])*
+                #[serde(deserialize_with = "crate::object::null_as_default")]
+                #[serde(skip_serializing_if = "crate::object::is_default")]
+                pub $field: $field_type,
             )*
+            $($(
+                $(#[$added_meta])*
+                #[serde(deserialize_with = "crate::unreadable::added_field")]
+                #[serde(skip_serializing_if = "crate::object::is_default")]
+                pub $added: $added_type,
+            )*)?
         }
-    };
+
+        $(impl crate::object::AddedFields for $name {
+            fn with_added_of(mut self, other: &Self) -> Self {
+                $(self.$added.clone_from(&other.$added);)*
+                self
+            }
+        })?
+    )*};
 }
 
-/// Declares a whole resource.
+/// Declares a whole resource. Its comment and the keys after its types become its [`KindInfo`].
 macro_rules! resource {
     (
-        $(#[$meta:meta])*
+        #[doc = $purpose:literal]
         $name:ident { $spec:ty, $status:ty }
-        kind: $kind:literal, singular: $singular:literal, plural: $plural:literal,
-        short: $short:expr, scope: $scope:ident, conditions: $conditions:literal,
-        status_subresource: $sub:literal
+        kind: $kind:literal, singular: $singular:literal, plural: $plural:literal, short: $short:expr,
+        scope: $scope:ident, conditions: $conditions:literal, status_subresource: $sub:literal, guide: $guide:literal,
+        $(scale: $scale:literal,)?
+        $(name: [$($name_rule:expr),*],)?
+        $(columns: [$($column:expr),* $(,)?],)?
     ) => {
-        $(#[$meta])*
+        #[doc = $purpose]
         #[derive(Clone, Debug, Default, PartialEq)]
         pub struct $name {
             /// Object metadata.
@@ -177,8 +215,6 @@ macro_rules! resource {
         }
 
         impl crate::object::Kind for $name {
-            type Spec = $spec;
-            type Status = $status;
             const INFO: crate::object::KindInfo = crate::object::KindInfo {
                 kind: $kind,
                 singular: $singular,
@@ -187,15 +223,17 @@ macro_rules! resource {
                 scope: crate::object::Scope::$scope,
                 has_conditions: $conditions,
                 has_status_subresource: $sub,
+                purpose: $purpose.trim_ascii(),
+                guide: $guide,
+                scale: resource!(@first $($scale)? false),
+                columns: &[$($($column),*)?],
+                name_rules: &[$($(|name| $name_rule(name)),*)?],
+                spec: crate::schema::derive::<$spec>,
+                status: crate::schema::derive::<$status>,
             };
-            fn spec(&self) -> &$spec {
-                &self.spec
-            }
-            fn status(&self) -> &$status {
-                &self.status
-            }
         }
     };
+    (@first $value:literal $($default:literal)?) => { $value };
     (@scope Cluster) => { ::kube_core::ClusterResourceScope };
     (@scope Namespaced) => { ::kube_core::NamespaceResourceScope };
 }

@@ -7,7 +7,6 @@ use ipnet::IpNet;
 
 /// What an address is to a node, in the order of importance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Role {
     /// The API server, as the daemon or the kubelet reaches it.
     Api,
@@ -35,7 +34,6 @@ const ROLES: [(Role, &str, &str); 6] = [
 
 /// An entry of the annotation [`crate::keys::PROTECTED_IPS`]: `ROLE=IP`, or `ROLE=IP:PORT`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Protected {
     /// What it is.
     pub role: Role,

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use crate::spec::Routed;
+use crate::Routed;
 
 const PREFIX: &str = "weir-routed-";
 /// The name of the DNS server's Deployment and Service.
@@ -18,7 +18,6 @@ pub const ACL_PREFIX: &str = "routed/";
 
 /// What a segment's name, `weir-routed-CLASS-SIZE-HASH`, says about it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SegmentName<'a> {
     /// The TenantNetworkClass.
     pub class: &'a str,
@@ -57,7 +56,6 @@ pub fn segment_of(pool: &str) -> Option<&str> {
 /// The last valid settings of a segment's class. They outlast a mistake in the class, and its deletion.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Record {
     /// The class's `routed` block.
     pub settings: Routed,

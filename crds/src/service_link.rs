@@ -22,7 +22,6 @@ pub const INNER_ADDRESSES: [IpAddr; 2] = [
 
 /// A port of an exported Service's ClusterIP.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ExportedPort {
     /// `NAMESPACE/NAME`.
     pub service: String,

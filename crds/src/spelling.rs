@@ -13,8 +13,8 @@ use crate::schema::{ADDRESS, DURATION, KEYWORDS, VERBATIM};
 
 /// The schemas of specs by kind. IP objects are left out: they are numerous, and programs write them.
 static SCHEMAS: LazyLock<BTreeMap<&str, Value>> = LazyLock::new(|| {
-    let definitions = crate::schema::all().into_iter().filter(|it| it.info != crate::Ip::INFO);
-    definitions.map(|definition| (definition.info.kind, definition.spec.0.into())).collect()
+    let kinds = crate::KINDS.iter().filter(|info| info.kind != crate::Ip::INFO.kind);
+    kinds.map(|info| (info.kind, info.spec_schema())).collect()
 });
 
 /// Gives the values in the spec of a kind, such as `Subnet`, their canonical spelling.

@@ -1,6 +1,6 @@
 //! `kube-ovn-daemon`, the per-node daemon: attaches pods to Open vSwitch and reconciles the host network.
 //!
-//! The modules are declared in dependency order. Each imports only those above it; `make lint` checks this.
+//! The modules are declared in dependency order. Each imports only those above it; `make check` tests this.
 //!
 //! | Module | Contents |
 //! |---|---|
@@ -9,7 +9,7 @@
 //! | [`telemetry`] | metrics and logs |
 //! | [`kube`] | watches of Kubernetes objects, patches and events |
 //! | [`ovs`] | the local OVS database and OpenFlow |
-//! | [`gateway`] | NAT rules, ipsets and routes |
+//! | [`routing`] | NAT rules, ipsets and routes |
 //! | [`pod`] | CNI commands, QoS, mirroring, and the DNS lookups for policies |
 //! | `records` | flow records, from OVS's IPFIX |
 //! | [`node`] | reconcile loops: initialisation, underlay, external port, host state |
@@ -46,7 +46,7 @@ pub mod kube;
 
 pub mod ovs;
 
-pub mod gateway;
+pub mod routing;
 
 pub mod pod;
 
@@ -58,13 +58,9 @@ pub mod api;
 
 mod conntrack;
 
-pub mod proxy;
+pub(crate) mod proxy;
 
 pub mod run;
-
-mod compat;
-#[doc(hidden)]
-pub use compat::in_root::*;
 
 /// Property tests try the same cases in every run, unless `PROPTEST_RNG_SEED` asks for others.
 #[cfg(test)]

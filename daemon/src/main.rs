@@ -2,52 +2,27 @@
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser};
-use daemon::base::flags::{Flags, Options};
-
-#[derive(Parser)]
-#[command(name = "kube-ovn-daemon", about = Flags::command().get_about().cloned().unwrap_or_default())]
-struct Arguments {
-    #[command(flatten)]
-    flags: Flags,
-    #[command(flatten)]
-    options: Options,
-    /// For ovs-ovn, after ovs-vswitchd has ended: return this address from the tunnel bridge to its NIC, and exit.
-    #[arg(long, value_name = "IP", hide = true)]
-    release_tunnel_nic: Option<std::net::IpAddr>,
-    /// For `weir upgrade`: only answer probes while the daemon is replaced, and create this file once that would work.
-    #[arg(long, value_name = "FILE", hide = true)]
-    stand_by: Option<std::path::PathBuf>,
-}
+use clap::Parser;
+use daemon::base::flags::Flags;
+use daemon::host::hostnet::HostNet;
+use daemon::run;
 
 fn main() -> ExitCode {
     daemon::host::sys::bound_heap();
-    let Arguments { flags, options, release_tunnel_nic, stand_by } = Arguments::parse();
-    daemon::telemetry::logs::start_with(&flags, &options);
+    let flags = Flags::parse();
+    daemon::telemetry::logs::start(&flags);
     runtime::process::raise_file_limit();
-    let check = flags.check;
+
     let outcome = if flags.install_cni_config {
-        daemon::run::prepare_node(&flags)
+        run::prepare_node(&flags)
     } else if flags.cleanup {
-        return clean_up(&flags);
+        if let Err(error) = clean_up(&flags) {
+            eprintln!("{error:#}");
+            return ExitCode::FAILURE;
+        }
+        Ok(())
     } else {
-        // Two threads serve a full node; more would only cost memory.
-        tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(2)
-            .enable_all()
-            .build()
-            .map_err(anyhow::Error::from)
-            .and_then(|runtime| {
-                if let Some(address) = release_tunnel_nic {
-                    runtime.block_on(daemon::run::release_tunnel_nic(flags, address))
-                } else if let Some(ready_file) = stand_by {
-                    runtime.block_on(daemon::run::stand_by(flags, &ready_file))
-                } else if check {
-                    runtime.block_on(daemon::run::check(flags))
-                } else {
-                    runtime.block_on(daemon::run::run_with_options(flags, options))
-                }
-            })
+        start(flags)
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -58,26 +33,29 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs `--cleanup` and prints what it did.
-fn clean_up(flags: &Flags) -> ExitCode {
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => {
-            tracing::error!("{error}");
-            return ExitCode::FAILURE;
-        }
-    };
-    let cleaned = runtime.block_on(async {
-        let host = daemon::host::hostnet::HostNet::own().await?;
-        daemon::run::cleanup::run(flags, host).await
-    });
-    match cleaned {
-        Ok(done) if done.is_empty() => println!("nothing to clean up on this node"),
-        Ok(done) => done.iter().for_each(|line| println!("{line}")),
-        Err(error) => {
-            eprintln!("{error:#}");
-            return ExitCode::FAILURE;
-        }
+fn start(flags: Flags) -> anyhow::Result<()> {
+    // Two threads serve a full node; more would only cost memory.
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+
+    if let Some(address) = flags.release_tunnel_nic {
+        runtime.block_on(run::release_tunnel_nic(flags, address))
+    } else if let Some(ready_file) = &flags.stand_by {
+        runtime.block_on(run::stand_by(&flags, ready_file))
+    } else if flags.check {
+        runtime.block_on(run::check(&flags))
+    } else {
+        runtime.block_on(run::run(flags))
     }
-    ExitCode::SUCCESS
+}
+
+/// Runs `--cleanup` and prints what it did.
+fn clean_up(flags: &Flags) -> anyhow::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let done = runtime.block_on(async { run::cleanup::run(flags, HostNet::own().await?).await })?;
+
+    if done.is_empty() {
+        println!("nothing to clean up on this node");
+    }
+    done.iter().for_each(|line| println!("{line}"));
+    Ok(())
 }

@@ -7,7 +7,7 @@ use daemon::host::netlink::{Netlink, Veth};
 use daemon::host::sys::{EthtoolSocket, Namespace};
 use daemon::kube::{Cluster, OvnEipView, OwnNodeView, SubnetView};
 use daemon::node::context::NodeContext;
-use daemon::node::external_port::{ExternalPort, NetnsDir, OVNEXT, OVNEXT0};
+use daemon::node::external::external_port::{ExternalPort, NetnsDir, OVNEXT, OVNEXT0};
 use daemon::node::init::NodeStatus;
 use daemon::ovs::{BR_INT, PortSpec, plan};
 use ovsdb::{Operation, Uuid, Value};

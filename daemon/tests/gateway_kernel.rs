@@ -4,9 +4,9 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 use std::time::Duration;
 
-use daemon::gateway::{Gateway, JoinInput, SubnetInput};
 use daemon::host::firewall::{Backend, Tools};
 use daemon::host::netlink::Netlink;
+use daemon::routing::{Gateway, JoinInput, SubnetInput};
 
 use crate::topology::{Ns, Topology, inputs, may_run};
 

@@ -5,10 +5,10 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, TcpListener};
 use std::sync::Arc;
 
-use daemon::gateway::policy::{ExternalEgress, PROTOCOL};
-use daemon::gateway::{Clamp, Counters, Gateway, Inputs, NatPolicy, SubnetInput, UnderlayInput};
 use daemon::host::firewall::Backend;
 use daemon::host::netlink::Netlink;
+use daemon::routing::policy::{ExternalEgress, PROTOCOL};
+use daemon::routing::{Clamp, Counters, Gateway, Inputs, NatPolicy, SubnetInput, UnderlayInput};
 use daemon::telemetry::metrics::Metrics;
 use test_support::within;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use daemon::api::readiness::Readiness;
 use daemon::kube::Cluster;
-use daemon::node::daemons::Daemons;
 use daemon::node::init::NodeStatus;
+use daemon::node::ovn::daemons::Daemons;
 use futures::FutureExt;
 use tokio::sync::watch;
 

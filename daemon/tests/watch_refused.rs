@@ -1,6 +1,6 @@
 //! An API server that refuses watches must not cause node state to be removed.
 
-use daemon::node::external_port::OVNEXT0;
+use daemon::node::external::external_port::OVNEXT0;
 use ovsdb::Uuid;
 use serde_json::{Value, json};
 

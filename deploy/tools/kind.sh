@@ -7,7 +7,7 @@
 #
 # It must also run in the bash 3.2 of macOS.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 name=${KIND_CLUSTER:-weir}
 nodes=("$name-control-plane" "$name-worker")

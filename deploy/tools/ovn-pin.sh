@@ -2,7 +2,7 @@
 # Rewrites deploy/ovn/pinned.txt with the files that Debian offers now, after apt has verified them.
 # usage: ovn-pin.sh SUITE=VERSION
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 setting=${1:?usage: $0 SUITE=VERSION}
 pins=deploy/ovn/pinned.txt
 
@@ -14,8 +14,8 @@ describe() {
   done
 }
 
-amd64=$(WEIR_OVN_ARCHITECTURE=amd64 scripts/ovn.sh "$setting")
-arm64=$(WEIR_OVN_ARCHITECTURE=arm64 scripts/ovn.sh "$setting")
+amd64=$(WEIR_OVN_ARCHITECTURE=amd64 deploy/tools/ovn.sh "$setting")
+arm64=$(WEIR_OVN_ARCHITECTURE=arm64 deploy/tools/ovn.sh "$setting")
 header=$(grep '^#' $pins)
 {
   echo "$header"

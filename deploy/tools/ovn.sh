@@ -12,7 +12,7 @@
 # The exit status is 3 if the pinned files or the release cannot be had.
 set -euo pipefail
 setting=${1:-}
-pins=$(dirname "$0")/../deploy/ovn/pinned.txt
+pins=$(dirname "$0")/../ovn/pinned.txt
 cache=${WEIR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/weir}/ovn
 # The base image has no certificates for HTTPS. The checksums protect the files.
 snapshot=${WEIR_DEBIAN_SNAPSHOT:-http://snapshot.debian.org}

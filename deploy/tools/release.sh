@@ -2,7 +2,7 @@
 # Collects a release from the image that `make image` has built. Needs Python, and either Helm and Syft or micromamba.
 # usage: release.sh VERSION FOLDER IMAGE CONTAINER-TOOL...
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 version=$1 folder=$2 image=$3
 shift 3
 mkdir -p "$folder"

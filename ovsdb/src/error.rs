@@ -32,7 +32,6 @@ pub struct TransactError {
 
 /// Kinds of [`TransactError`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum TransactErrorKind {
     /// A value, size or uniqueness constraint of the schema. With an operation: its
     /// values alone are wrong. Without one: together with other rows.
@@ -88,9 +87,6 @@ pub enum TransactErrorKind {
     /// cluster may have handed it to the others before: re-read, then decide.
     #[error("cancelled")]
     Canceled,
-    /// Our own check against the schema refused it; nothing was sent.
-    #[error("invalid")]
-    Invalid,
     /// The connection went away, or a reply did not come in time: whether the
     /// transaction was committed is unknown. Re-read, then decide.
     #[error("disconnected")]
@@ -172,7 +168,6 @@ impl TransactError {
             | Kind::Permission
             | Kind::Syntax
             | Kind::NotSupported
-            | Kind::Invalid
             | Kind::Other(_) => Retry::Never,
         }
     }
@@ -194,41 +189,6 @@ impl TransactError {
 /// Errors of a cluster that is changing its leader, by the names of some servers.
 fn of_cluster(name: &str) -> bool {
     matches!(name, "not leader" | "prerequisite failed")
-}
-
-/// Why a call that only reads (or a change of what is followed) has no answer.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CallError {
-    /// The server refused it.
-    #[error("{method}: {error} {details}")]
-    Refused {
-        /// The method.
-        method: &'static str,
-        /// The server's name for the error.
-        error: String,
-        /// Its explanation, often empty.
-        details: String,
-    },
-    /// No server answered, on any endpoint, within the request timeout for each.
-    #[error("{method}: no server answered in time")]
-    TimedOut {
-        /// The method.
-        method: &'static str,
-    },
-    /// The answer makes no sense.
-    #[error("{method}: unreadable answer: {problem}")]
-    Unreadable {
-        /// The method.
-        method: &'static str,
-        /// What is wrong with it.
-        problem: String,
-    },
-    /// What was asked for does not fit the server's schema.
-    #[error("the schema does not allow it: {0}")]
-    Unfit(String),
-    /// The session has ended.
-    #[error("the session ended")]
-    Ended,
 }
 
 #[cfg(test)]

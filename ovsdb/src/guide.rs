@@ -39,27 +39,17 @@
 //!
 //! A [`Replica`] is an immutable snapshot. [`Event::Replaced`] delivers one after each load, and
 //! [`Event::Updated`] after each update. Both carry the [`RowChange`]s since the previous one, with old and
-//! new rows. [`table!`](crate::table!) gives rows a type.
+//! new rows.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let server = ovsdb::testing::real::Server::northbound()?;
 //! # let endpoint = server.endpoint();
-//! use ovsdb::typed::TableRow;
 //! use ovsdb::{Event, Operation, Options, Session, Value};
 //!
-//! ovsdb::table! {
-//!     /// What we need to know of a set of addresses.
-//!     #[derive(Debug)]
-//!     struct AddressSet in "Address_Set" {
-//!         name: String,
-//!         addresses: std::collections::BTreeSet<String>,
-//!     }
-//! }
-//!
 //! let options = Options::new(vec![endpoint], "OVN_Northbound")
-//!     .table(AddressSet::TABLE, AddressSet::COLUMNS.iter().copied())
+//!     .table("Address_Set", ["name", "addresses"])
 //!     .index("Address_Set", "addresses");
 //! let (session, mut events) = Session::connect(options);
 //! // Insert a row.
@@ -75,17 +65,17 @@
 //!     };
 //!     for change in &changes {
 //!         match (&change.old, &change.new) {
-//!             (None, Some(row)) => println!("new: {:?}", AddressSet::from_row(row)?),
-//!             (Some(_), Some(row)) => println!("changed: {:?}", AddressSet::from_row(row)?),
+//!             (None, Some(row)) => println!("new: {:?}", row.str("name")),
+//!             (Some(_), Some(row)) => println!("changed: {:?}", row.str("name")),
 //!             (Some(row), _) => println!("gone: {}", row.uuid),
 //!             (None, None) => {}
 //!         }
 //!     }
 //!     // Rows are found by any column; quickly by those that have an index.
 //!     let wanted = Value::strings(["10.0.0.1", "10.0.0.2"]);
-//!     let table = replica.table(AddressSet::TABLE).unwrap();
+//!     let table = replica.table("Address_Set").unwrap();
 //!     if let Some(row) = table.find_one("addresses", &wanted) {
-//!         assert_eq!(AddressSet::from_row(row)?.name, "web");
+//!         assert_eq!(row.str("name"), Some("web"));
 //!         break;
 //!     }
 //! }
@@ -95,9 +85,8 @@
 //!
 //! # Commit
 //!
-//! [`Operation`]s are built one by one or in a [`TransactionBuilder`], which also takes
-//! typed rows and can be checked before anything is sent. [`Session::transact`] waits
-//! for the outcome; [`Session::submit`] does not, its outcome is an [`Event::Reply`].
+//! A transaction is a list of [`Operation`]s. [`Session::transact`] waits for the outcome;
+//! [`Session::submit`] does not, its outcome is an [`Event::Reply`].
 //! What a transaction changed comes before its reply, in the same order of events.
 //!
 //! ```
@@ -105,30 +94,26 @@
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let server = ovsdb::testing::real::Server::northbound()?;
 //! # let options = ovsdb::Options::new(vec![server.endpoint()], "OVN_Northbound");
-//! use ovsdb::{Event, Operation, Retry, Session, TransactErrorKind, TransactionBuilder, Value};
+//! use ovsdb::{Operation, Retry, Session, TransactErrorKind, Uuid, Value};
 //!
-//! let (session, mut events) = Session::connect(options);
-//! let Some(Event::Connected { schema, .. }) = events.next().await else { panic!() };
+//! let (session, _events) = Session::connect(options);
 //!
-//! let mut transaction = TransactionBuilder::new();
-//! let port = transaction.insert(Operation::insert("Logical_Switch_Port").column("name", "p"));
-//! let ports = Value::uuids([port]);
-//! let switch = transaction.insert(Operation::insert("Logical_Switch").column("name", "s").column("ports", ports));
-//! transaction.comment("a switch and its port, or neither");
-//! transaction.check(&schema)?;
-//! session.transact(transaction.build()).await?;
+//! // A switch and its port, or neither. The client chooses UUIDs, so operations can refer to new rows.
+//! let (switch, port) = (Uuid::new_v4(), Uuid::new_v4());
+//! session.transact(vec![
+//!     Operation::insert("Logical_Switch_Port").uuid(port).column("name", "p").build(),
+//!     Operation::insert("Logical_Switch").uuid(switch).column("ports", Value::uuids([port])).build(),
+//! ]).await?;
 //!
 //! // One more port: the set of ports is changed by one element, not written again.
-//! let mut transaction = TransactionBuilder::new();
-//! let second = transaction.insert(Operation::insert("Logical_Switch_Port").column("name", "q"));
-//! let add = Operation::mutate("Logical_Switch").by_uuid(switch).insert_set("ports", Value::uuids([second]));
-//! transaction.push(add);
-//! session.transact(transaction.build()).await?;
+//! let second = Uuid::new_v4();
+//! session.transact(vec![
+//!     Operation::insert("Logical_Switch_Port").uuid(second).column("name", "q").build(),
+//!     Operation::mutate("Logical_Switch").by_uuid(switch).insert_set("ports", Value::uuids([second])).build(),
+//! ]).await?;
 //!
 //! // An error has a kind, an operation index and retry advice.
 //! let mistake = Operation::insert("ACL").column("direction", "sideways").build();
-//! let error = ovsdb::op::check(&[mistake.clone()], &schema).unwrap_err();
-//! assert!(error.to_string().starts_with("operation 0: ACL.direction: \"sideways\" is not one of"), "{error}");
 //! let error = session.transact(vec![mistake]).await.unwrap_err();
 //! assert_eq!((&error.kind, error.op_index), (&TransactErrorKind::Constraint, Some(0)));
 //! assert_eq!(error.retry(), Retry::Never);
@@ -197,4 +182,4 @@
 //! ```
 
 #[cfg(doc)]
-use crate::{Event, EventStream, Operation, Options, Replica, RowChange, Session, TransactionBuilder};
+use crate::{Event, EventStream, Operation, Options, Replica, RowChange, Session};

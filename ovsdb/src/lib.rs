@@ -8,15 +8,11 @@
 //!   are reported, not fatal.
 //! - The [`EventStream`] delivers each new [`Replica`] with its [`RowChange`]s. Cloning a replica takes a
 //!   cheap snapshot. Rows can be indexed by one or more columns.
-//! - A [`TransactionBuilder`] collects [`Operation`]s, and [`op::check`] validates them against the schema.
-//!   [`Session::transact`] waits for the result; [`Session::submit`] pipelines and delivers an
-//!   [`Event::Reply`]. [`TransactError::retry`] says how to handle a [`TransactError`].
-//! - A [`Filter`] monitors part of a table. [`Session::change`] changes filters, columns and tables on a
-//!   live session.
-//! - [`Session::commit`] returns a [`Position`] in the event stream, which [`Session::wait_visible`] waits
-//!   for.
+//! - A transaction is a list of [`Operation`]s. [`Session::transact`] waits for the result;
+//!   [`Session::submit`] pipelines and delivers an [`Event::Reply`]. [`TransactError::retry`] says how to
+//!   handle a [`TransactError`].
+//! - A [`Filter`] monitors part of a table.
 //! - `ssl:` endpoints need [`TlsFiles`], which are reread for each connection.
-//! - [`table!`] declares typed rows, and [`enumeration!`] string enumerations that preserve unknown values.
 //! - [`testing::Database`] is an in-memory database that matches a real server; [`testing::real`] starts
 //!   real ones.
 //! - [`unixctl`] replaces `ovs-appctl`.
@@ -33,7 +29,6 @@
 //! # Tests
 //!
 //! - Random transactions run on `ovsdb-server` and in memory, and the results and contents are compared.
-//!   What the client's validation refuses, the server must refuse too.
 //! - Each class of error is provoked on a real server, including a full disk.
 //! - Control sockets are tested on `ovsdb-server`, `ovn-northd`, `ovn-controller` and a Raft cluster.
 //! - `make fuzz` checks framing, value notation and updates against models. The tests replay its corpus.
@@ -62,8 +57,6 @@
 //! - A leader with a full disk returns "I/O error" until another is elected. Clients do not notice a
 //!   follower's full disk.
 //! - `select` merges rows that are equal in the selected columns.
-//! - A lock's owner gets `locked` again whenever a waiter leaves. A client whose lock is stolen waits for
-//!   it, unless it had stolen the lock itself.
 //! - Two requests crash ovsdb-server 3.5.0: `*= 0` on a negative integer (SIGFPE), and `monitor` with fewer
 //!   than three parameters. This crate sends the first only on request, and never the second.
 
@@ -83,19 +76,15 @@ pub mod session;
 mod sorted;
 pub mod testing;
 pub mod tls;
-pub mod typed;
 pub mod unixctl;
 pub mod value;
 
 pub use endpoint::{Endpoint, EndpointError};
-pub use error::{CallError, OperationResult, Retry, TransactError, TransactErrorKind};
+pub use error::{OperationResult, Retry, TransactError, TransactErrorKind};
 pub use op::{Condition, Function, Mutation, Mutator, Operation, RowValues, TransactionBuilder};
 pub use replica::{Replica, Row, RowChange, Table};
 pub use schema::{BaseType, ColumnSchema, ColumnType, Schema, TableSchema};
-pub use session::{
-    Change, Changed, Committed, Event, EventStream, Filter, FilterError, LockNameError, LockState, Options,
-    Position, Session, SessionState, StreamEnded, Transaction,
-};
+pub use session::{Event, EventStream, Filter, FilterError, Options, Session, SessionState};
 pub use tls::TlsFiles;
 pub use uuid::Uuid;
 pub use value::{Atom, AtomMap, AtomSet, OrderedReal, Value};

@@ -16,12 +16,9 @@
 //!
 //! Rows get UUIDs chosen by the client (`uuid` member of `insert`), so later
 //! operations and later transactions refer to them at once, by ordinary
-//! [`Value::uuids`](crate::Value::uuids). [`TransactionBuilder`] collects operations,
-//! also such on typed rows; [`check()`] finds mistakes before a server does.
+//! [`Value::uuids`](crate::Value::uuids). [`TransactionBuilder`] collects operations.
 
 mod build;
-mod check;
-mod difference;
 mod transaction;
 
 use std::collections::BTreeMap;
@@ -34,9 +31,7 @@ use uuid::Uuid;
 use crate::value::Value;
 
 pub use build::{DeleteBuilder, InsertBuilder, MutateBuilder, SelectBuilder, UpdateBuilder, WaitBuilder};
-pub use check::{CheckError, check};
-pub use difference::difference;
-pub use transaction::{Selection, TransactionBuilder};
+pub use transaction::TransactionBuilder;
 
 /// Columns to write, by name.
 pub type RowValues = BTreeMap<Arc<str>, Value>;

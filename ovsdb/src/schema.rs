@@ -241,10 +241,6 @@ impl ColumnType {
     pub fn is_map(&self) -> bool {
         self.value.is_some()
     }
-    /// Whether the column has at most one value and is no map.
-    pub fn is_optional(&self) -> bool {
-        self.value.is_none() && self.min == 0 && self.max == 1
-    }
 
     /// What a column holds that an `insert` did not name (RFC 7047 §5.2.1).
     pub fn default_value(&self) -> Value {

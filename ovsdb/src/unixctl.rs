@@ -17,7 +17,7 @@ use tokio::net::UnixStream;
 use crate::framer::Framer;
 
 pub use cluster::{ClusterServer, ClusterStatus, Role};
-pub use daemon::{Daemon, SyncStatus};
+pub use daemon::Daemon;
 
 /// Longest reply accepted.
 const MAX_REPLY: usize = 256 << 20;

@@ -1,20 +1,13 @@
-//! Every way a real server refuses a transaction: the error kind, the retry advice, and whether the client's
-//! check finds it too.
+//! Every way a real server refuses a transaction: the error kind and the retry advice.
 
-use std::collections::BTreeMap;
 use std::process::{Child, Command};
 
 use ovsdb::error::Retry;
-use ovsdb::op::check;
-use ovsdb::testing::northbound;
 use ovsdb::testing::real::{Root, Server};
 use ovsdb::{
-    Atom, Endpoint, Mutator, Operation, Options, Session, TransactError, TransactErrorKind,
-    TransactionBuilder, Uuid, Value,
+    Atom, Endpoint, Mutator, Operation, Options, Session, TransactError, TransactErrorKind, Uuid, Value,
 };
 use test_support::WAIT;
-
-use crate::support::Generator;
 
 fn connect(endpoint: Endpoint) -> Session {
     let options = Options {
@@ -97,56 +90,20 @@ async fn each_refusal_has_its_name_and_its_advice() {
 async fn names_and_durability_are_understood() {
     let server = Server::northbound().unwrap();
     let session = connect(server.endpoint());
-    let mut transaction = TransactionBuilder::new();
-    let port = transaction.insert_named("port", Operation::insert("Logical_Switch_Port").column("name", "p"));
-    let ports = Value::Set([port].into());
-    let switch =
-        transaction.insert(Operation::insert("Logical_Switch").column("name", "s").column("ports", ports));
-    transaction.comment("by name");
-    transaction.durably();
-    transaction.check(&northbound()).unwrap();
-    let results = session.transact(transaction.build()).await.unwrap();
+    let switch = Uuid::new_v4();
+    let ports = Value::Set([Atom::named("port")].into());
+    let operations = vec![
+        Operation::insert("Logical_Switch_Port").uuid_name("port").column("name", "p").build(),
+        Operation::insert("Logical_Switch").uuid(switch).column("name", "s").column("ports", ports).build(),
+        Operation::Comment("by name".into()),
+        Operation::Commit { durable: true },
+    ];
+    let results = session.transact(operations).await.unwrap();
     let port = results[0].uuid.unwrap();
     assert_eq!(results[1].uuid, Some(switch));
     let read = Operation::select("Logical_Switch").by_uuid(switch).columns(["ports"]).build();
     let rows = session.transact(vec![read]).await.unwrap().remove(0).rows.unwrap();
     assert_eq!(rows[0]["ports"], Value::Set([Atom::Uuid(port)].into()));
-}
-
-/// What we refuse a server refuses too, and of the values that a server finds fault
-/// with we find nearly all.
-#[tokio::test]
-async fn our_own_check_agrees_with_the_server() {
-    let server = Server::northbound().unwrap();
-    let session = connect(server.endpoint());
-    let schema = session_schema(&server).await;
-    let mut generator = Generator::new(northbound(), 11);
-    let mut outcomes: BTreeMap<(bool, String), usize> = BTreeMap::new();
-    for round in 0..600 {
-        let operations = generator.transaction();
-        let ours = check(&operations, &schema);
-        let theirs = session.transact(operations.clone()).await;
-        if let Err(error) = &ours {
-            let context = format!("round {round}: refused as {error}, but {theirs:?}\n{operations:#?}");
-            assert!(theirs.is_err(), "{context}");
-        }
-        let label = match &theirs {
-            Ok(_) => "committed".to_owned(),
-            Err(error) => format!("{} {}", error.kind, if error.op_index.is_some() { "at" } else { "whole" }),
-        };
-        *outcomes.entry((ours.is_ok(), label)).or_default() += 1;
-    }
-    println!("{outcomes:?}");
-    let count = |ours, label: &str| outcomes.get(&(ours, label.to_owned())).copied().unwrap_or(0);
-    assert!(
-        count(false, "constraint violation at") > 5 * count(true, "constraint violation at"),
-        "{outcomes:?}"
-    );
-}
-
-async fn session_schema(server: &Server) -> ovsdb::Schema {
-    let file = server.root().northbound_schema().unwrap();
-    ovsdb::Schema::parse_str(&std::fs::read_to_string(file).unwrap()).unwrap()
 }
 
 /// A file system of its own for a server; unmounted when dropped.

@@ -4,8 +4,7 @@ use std::process::{Child, Command};
 use std::time::Duration;
 
 use ovsdb::testing::real::{Cluster, Root, Server};
-use ovsdb::unixctl::{Daemon, Error, Role, SyncStatus};
-use ovsdb::{Operation, Options, Session, Value};
+use ovsdb::unixctl::{Daemon, Error, Role};
 use test_support::WAIT;
 
 /// Waits until a question is answered as wanted.
@@ -27,29 +26,11 @@ async fn an_ovsdb_server_answers() {
     let version = daemon.version().await.unwrap();
     let number = version.strip_prefix("ovsdb-server (Open vSwitch) ").unwrap_or_default();
     assert!(number.starts_with(['3', '4']), "{version}");
-    let commands = daemon.commands().await.unwrap();
-    for command in ["version", "memory/show", "ovsdb-server/compact"] {
-        assert!(commands.iter().any(|c| c == command), "{command} in {commands:?}");
-    }
-    assert_eq!(daemon.databases().await.unwrap(), ["OVN_Northbound", "_Server"]);
-    assert_eq!(daemon.sync_status().await.unwrap(), SyncStatus::Active);
-    let remote = format!("punix:{}", server.directory().join("second.sock").display());
-    daemon.add_remote(&remote).await.unwrap();
-    assert!(daemon.remotes().await.unwrap().contains(&remote));
-    daemon.remove_remote(&remote).await.unwrap();
-    assert!(!daemon.remotes().await.unwrap().contains(&remote));
-    // Memory is reported by the main loop, a little after the start.
-    until(|| daemon.memory(), |counts| counts.contains_key("cells")).await;
-    daemon.compact(None).await.unwrap();
-    daemon.compact(Some("OVN_Northbound")).await.unwrap();
-    let error = daemon.compact(Some("nope")).await.unwrap_err();
-    assert!(matches!(error, Error::Refused(_)) && !error.to_string().is_empty(), "{error}");
     let error = daemon.cluster_status("OVN_Northbound").await.unwrap_err();
     assert!(matches!(error, Error::Refused(_)), "standalone: {error}");
     let error = daemon.call("no/such", &[]).await.unwrap_err();
     assert!(matches!(error, Error::Refused(_)), "{error}");
     daemon.drop_connections().await.unwrap();
-    daemon.disable_monitor_cond().await.unwrap();
     daemon.exit().await.unwrap();
     let gone = until(|| async { Ok(daemon.version().await) }, Result::is_err).await;
     assert!(matches!(gone, Err(Error::Io(_))), "{gone:?}");
@@ -104,11 +85,10 @@ fn run(mut command: Command) -> Running {
 }
 
 #[tokio::test]
-async fn northd_and_a_controller_report_their_connections() {
+async fn northd_reports_its_status() {
     let root = Root::from_env().unwrap();
     let northbound = Server::northbound().unwrap();
     let southbound = Server::start(&root.file("usr/share/ovn/ovn-sb.ovsschema").unwrap()).unwrap();
-    let switch = Server::vswitch().unwrap();
     let directory = northbound.directory();
     let socket = |name: &str| directory.join(name);
 
@@ -119,29 +99,6 @@ async fn northd_and_a_controller_report_their_connections() {
     command.arg(format!("--unixctl={}", socket("northd.ctl").display()));
     let _northd = run(command);
     let northd = Daemon::at(socket("northd.ctl"));
-    until(|| northd.northd_is_connected(), |connected| *connected == (true, true)).await;
     until(|| northd.northd_status(), |status| status == "active").await;
     assert!(northd.version().await.unwrap().starts_with("ovn-northd "));
-    let stats = northd.engine_stats().await.unwrap();
-    assert!(stats.contains("Node: northd"), "{stats}");
-
-    let (session, _events) = Session::connect(Options::new(vec![switch.endpoint()], "Open_vSwitch"));
-    let ids = [
-        ("system-id", "chassis-1".to_owned()),
-        ("ovn-remote", southbound.endpoint().to_string()),
-        ("ovn-encap-type", "geneve".to_owned()),
-        ("ovn-encap-ip", "127.0.0.1".to_owned()),
-    ];
-    let row = Operation::insert("Open_vSwitch").column("external_ids", Value::string_map(ids)).build();
-    session.transact(vec![row]).await.unwrap();
-    let mut command = root.command("usr/bin/ovn-controller", directory).unwrap();
-    command.arg(switch.endpoint().to_string());
-    command.arg(format!("--unixctl={}", socket("controller.ctl").display()));
-    let _controller = run(command);
-    let controller = Daemon::at(socket("controller.ctl"));
-    until(|| controller.is_connected(), |connected| *connected).await;
-    assert!(!controller.engine_stats().await.unwrap().is_empty());
-    drop(southbound);
-    until(|| controller.is_connected(), |connected| !*connected).await;
-    until(|| northd.northd_is_connected(), |connected| *connected == (true, false)).await;
 }

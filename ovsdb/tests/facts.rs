@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use ovsdb::testing::real::{Cluster, Server};
-use ovsdb::{Event, EventStream, LockState, Operation, Options, Session, TransactErrorKind, Uuid, Value};
+use ovsdb::{Event, Operation, Options, Session, TransactErrorKind, Uuid, Value};
+use serde_json::json;
 use test_support::WAIT;
 
 use crate::support::{dump, next, replaced};
+use crate::wire::Client;
 
 fn switch(name: &str) -> Operation {
     Operation::insert("Logical_Switch").column("name", name).build()
@@ -18,29 +20,22 @@ fn follow(endpoint: ovsdb::Endpoint) -> Options {
         .table("NB_Global", ["name"])
 }
 
-async fn held(events: &mut EventStream) {
-    loop {
-        if let Event::Lock { state, .. } = next(events).await {
-            assert_eq!(state, LockState::Held);
-            return;
-        }
-    }
-}
-
 /// A lock is the server's, not the cluster's: it is no guard of a cluster's content.
-#[tokio::test]
-async fn two_members_give_the_same_lock_to_two_clients() {
+#[test]
+fn two_members_give_the_same_lock_to_two_clients() {
     let cluster = Cluster::northbound(2).unwrap();
-    let (one, mut one_events) = Session::connect(follow(cluster.member(0).endpoint()));
-    let (two, mut two_events) = Session::connect(follow(cluster.member(1).endpoint()));
-    one.lock("only_me").unwrap();
-    two.lock("only_me").unwrap();
-    held(&mut one_events).await;
-    held(&mut two_events).await;
+    let mut clients = [0, 1].map(|member| Client::connect(&cluster.member(member).socket()));
+    for client in &mut clients {
+        assert_eq!(client.call("lock", &json!(["only_me"])).1, Some(json!({"locked": true})));
+    }
     // Both pass the assertion at the same time.
-    for session in [&one, &two] {
-        session.synced().await;
-        session.transact(vec![Operation::Assert("only_me".into()), switch("both")]).await.unwrap();
+    let guarded = json!(["OVN_Northbound", Operation::Assert("only_me".into()), switch("both")]);
+    for client in &mut clients {
+        let results = client.call("transact", &guarded).1.unwrap();
+        assert!(
+            results[0] == json!({}) && results[1]["uuid"].is_array() && results[2].is_null(),
+            "{results}"
+        );
     }
 }
 
@@ -181,15 +176,18 @@ async fn a_fence_holds_through_leader_moves() {
         let (mine, theirs) = (format!("{name}{round}"), format!("{other_name}{round}"));
         certainly(writer, || vec![claim(&mine)]).await;
         // A pipeline of fenced writes runs into the move of the leader.
-        let flight: Vec<_> = (0..40)
-            .map(|i| writer.begin(vec![fence(&mine), switch(&format!("{mine}.{i}"))]).unwrap())
+        let mut flight: Vec<_> = (0..40)
+            .map(|i| Box::pin(writer.transact(vec![fence(&mine), switch(&format!("{mine}.{i}"))])))
             .collect();
+        for transaction in &mut flight {
+            assert!(futures::poll!(transaction).is_pending());
+        }
         cluster.transfer_leadership().unwrap();
         certainly(other, || vec![claim(&theirs)]).await;
         let before: usize = count(&dump(&options).await, &mine);
         let mut committed = 0;
         for transaction in flight {
-            committed += usize::from(transaction.outcome().await.is_ok());
+            committed += usize::from(transaction.await.is_ok());
         }
         // What was acknowledged is there; nothing came after the claim.
         let after = dump(&options).await;

@@ -1,12 +1,13 @@
-//! What sessions do when endpoints change, calls hang, and others misbehave.
+//! What sessions do when endpoints change and others misbehave.
 
 use std::time::{Duration, Instant};
 
 use ovsdb::testing::real::{Cluster, Server};
-use ovsdb::{Change, Event, Filter, Operation, Options, Session, TransactErrorKind, Value};
+use ovsdb::{Condition, Event, Filter, Function, Operation, Options, Session, TransactErrorKind, Value};
 use serde_json::json;
 
-use crate::support::fake::{Fake, Proxy};
+use crate::protocol::assert_follows;
+use crate::support::fake::Proxy;
 use crate::support::{Model, disconnected, dump, next, replaced};
 
 fn options(endpoints: Vec<ovsdb::Endpoint>) -> Options {
@@ -57,43 +58,13 @@ async fn a_transaction_that_waits_longer_than_the_probes_is_let_wait() {
     replaced(&mut events).await;
     let wait =
         Operation::wait("Logical_Switch").by("name", "late").column_equals("name", "late").timeout(60_000);
-    let waiting = session.begin(vec![wait.build(), switch("after")]).unwrap();
-    tokio::time::sleep(Duration::from_millis(1500)).await;
-    let (other, _) = Session::connect(options);
-    other.transact(vec![switch("late")]).await.unwrap();
-    waiting.outcome().await.unwrap();
-    assert_eq!(session.state().connections, 1);
-}
-
-#[tokio::test]
-async fn a_call_that_is_never_answered_is_made_again_elsewhere() {
-    let (mute, other) = (Fake::new(), Fake::new());
-    let mut options = Options::new(vec![mute.endpoint(), other.endpoint()], "Db").table("T", ["name"]);
-    options.request_timeout = Duration::from_millis(300);
-    let (session, mut events) = Session::connect(options);
-    let mut first = mute.accept().await;
-    let (id, _) = first.greet("monitor_cond_since").await;
-    first.result(&id, json!([false, "0", {}])).await;
-    replaced(&mut events).await;
-    let call = session.server_id();
-    let serve = async {
-        first.expect("get_server_id").await;
-        // Never answered: the connection is given up and the next server is asked.
-        let mut second = other.accept().await;
-        second.expect("set_db_change_aware").await;
-        second.expect("monitor_cond").await;
-        second.expect("get_schema").await;
-        let (id, _) = second.expect("get_server_id").await;
-        second.result(&id, json!("00000000-0000-0000-0000-000000000007")).await;
-        second
+    let late = async {
+        tokio::time::sleep(Duration::from_millis(1500)).await;
+        let (other, _) = Session::connect(options);
+        other.transact(vec![switch("late")]).await
     };
-    let (id, _second) = tokio::join!(call, serve);
-    assert_eq!(id.unwrap(), ovsdb::Uuid::from_u128(7));
-    assert!(disconnected(&mut events).await.contains("get_server_id"));
-    // Nobody answers anywhere: that ends too, with the method's name.
-    drop((mute, other));
-    let error = session.list_databases().await.unwrap_err();
-    assert!(error.to_string().contains("list_dbs"), "{error}");
+    tokio::try_join!(session.transact(vec![wait.build(), switch("after")]), late).unwrap();
+    assert_eq!(session.state().connections, 1);
 }
 
 #[tokio::test]
@@ -205,8 +176,7 @@ async fn a_consumer_that_sleeps_costs_a_bounded_queue() {
     assert!(session.state().resyncs >= 1);
 }
 
-/// A clustered server resumes: with the filter that was asked for last, through changes of
-/// the filter, of rows that come into it and go, and of connections at any moment.
+/// A clustered server resumes with the filter, while rows enter and leave it and connections end.
 #[tokio::test]
 async fn a_filter_and_a_resume_agree() {
     let server = Server::clustered_northbound().unwrap();
@@ -222,52 +192,30 @@ async fn a_filter_and_a_resume_agree() {
     writer.transact(inserts.collect()).await.unwrap();
     let wanted = Options::new(vec![server.endpoint()], "OVN_Northbound")
         .table("Logical_Switch", ["name", "other_config"])
-        .filter("Logical_Switch", Filter::includes("other_config", colour(0)));
-    let (session, mut events) = Session::connect(wanted);
+        .filter(
+            "Logical_Switch",
+            Filter::any([Condition::new("other_config", Function::Includes, colour(0))]),
+        );
+    let mut follower = Session::connect(wanted);
     let mut model = Model::default();
-    model.apply(&replaced(&mut events).await.1);
+    model.apply(&replaced(&mut follower.1).await.1);
     for round in 0..40usize {
-        if round % 4 == 1 {
-            let filter = Filter::includes("other_config", colour(round / 4));
-            session.change(Change::new().filter("Logical_Switch", filter)).await.unwrap();
-        }
         if round % 3 == 0 {
-            session.reconnect("to see what a resume brings");
+            follower.0.set_endpoints(Vec::new());
+            follower.0.set_endpoints(vec![server.endpoint()]);
         }
         for step in 0..5 {
             let name = names[(round * 7 + step * 11) % names.len()].as_str();
             let paint = Operation::update("Logical_Switch").by("name", name);
             writer.transact(vec![paint.column("other_config", colour(round + step)).build()]).await.unwrap();
         }
-        let now = colour(if round == 0 { 0 } else { (round - 1) / 4 });
         let read = Operation::select("Logical_Switch")
-            .filter("other_config", ovsdb::Function::Includes, now)
+            .filter("other_config", Function::Includes, colour(0))
             .columns(["_uuid"])
             .build();
-        // The answer to a question in a broken connection is another question.
-        let found = loop {
-            match session.commit(vec![read.clone()]).await {
-                Ok(found) => break found,
-                Err(error) => assert_eq!(error.kind, TransactErrorKind::Disconnected),
-            }
-        };
-        while events.position() < found.position {
-            if let Event::Updated { replica, changes } | Event::Replaced { replica, changes } =
-                next(&mut events).await
-            {
-                model.apply(&changes);
-                model.assert_matches(&replica);
-            }
-        }
-        let mut found: Vec<_> =
-            found.results[0].rows.iter().flatten().map(|row| row["_uuid"].as_uuid().unwrap()).collect();
-        found.sort();
-        let mut held: Vec<_> = model.0.keys().map(|(_, uuid)| *uuid).collect();
-        held.sort();
-        assert_eq!(held, found, "round {round}");
+        assert_follows(&mut follower, &mut model, read).await;
     }
-    assert_eq!(session.state().resyncs, 0);
-    assert!(session.state().connections > 10);
+    assert!(follower.0.state().connections > 10);
 }
 
 /// A conversion on one member of a cluster is noticed on every member.

@@ -1,7 +1,9 @@
-//! Process plumbing shared by Weir's programs.
+//! What Weir's programs share: logging, API clients, and HTTP and TLS servers.
 
 pub mod fair;
+pub mod klog;
 pub mod kube;
-pub mod logs;
+pub mod logging;
 pub mod process;
 pub mod rpc;
+pub mod serve;

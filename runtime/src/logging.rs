@@ -14,7 +14,6 @@ pub type FilterHandle = reload::Handle<Filter, Registry>;
 
 /// What a log line holds. No format uses colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Format {
     /// Time, level, target, message and fields.
     Text,

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Compares the OVSDB client with ovn-nbctl and OVS's Python binding; see tests/bench/README.md.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 cache=${WEIR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/weir}
 # Install the Python binding once per machine.
 if [ -z "${WEIR_BENCH_PYTHON:-}" ]; then

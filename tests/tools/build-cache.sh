@@ -5,7 +5,7 @@
 # Cargo compares modification times, which mean nothing in another clone. So the cache also has the sources of its
 # build. A file with the same content gets its time from there, and any other file gets the present time.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 cache=${WEIR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/weir}/build
 mkdir -p "$cache" target
 exec 9>"$cache/lock"

@@ -2,20 +2,20 @@
 # Runs `make test`, the end-to-end tests of the other features on the same lab, and then the lints and doctests.
 # usage: ci.sh LAB-PROGRAM LAB-NAME
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 lab=$1 name=$2
 
 # The lab's image has GoBGP only if that is built first.
-scripts/stages.sh ui-tools tools
+tests/tools/stages.sh ui-tools tools
 trap '"$lab" --name "$name" down' EXIT
 make --no-print-directory test KEEP=1
 
 status=0
 echo "== end-to-end tests of the other features"
-WEIR_E2E_LAB=$name scripts/e2e-tests.sh @ci || status=$?
+WEIR_E2E_LAB=$name tests/tools/e2e-tests.sh @ci || status=$?
 "$lab" --name "$name" down
 
-scripts/stages.sh --keep-going lint doctests || status=$?
-scripts/build-cache.sh save
+tests/tools/stages.sh --keep-going lint doctests || status=$?
+tests/tools/build-cache.sh save
 printf '== %4d s  all of CI\n' $SECONDS
 exit $status

@@ -4,14 +4,14 @@
 #
 # tests/e2e/plan.txt assigns tests to parts. Without arguments, all tests run.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 seed=${SEED:-$RANDOM}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 # Cargo runs only here, so that another build does not hold up the tests with its lock.
-scripts/nextest.sh list --workspace --test integration --list-type binaries-only --message-format json >"$work/binaries.json"
-nextest() { scripts/nextest.sh "$1" --binaries-metadata "$work/binaries.json" --profile lab "${@:2}"; }
+tests/tools/nextest.sh list --workspace --test integration --list-type binaries-only --message-format json >"$work/binaries.json"
+nextest() { tests/tools/nextest.sh "$1" --binaries-metadata "$work/binaries.json" --profile lab "${@:2}"; }
 
 # Writes "MODE TEST" for each selected test.
 nextest list --message-format oneline | awk -v seed="$seed" -v wanted="$*" '

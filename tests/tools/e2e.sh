@@ -7,10 +7,12 @@
 # or the lab's family for Weir's own: ipv4, ipv6 or dual (the default).
 # Each TEST is an argument of e2e-tests.sh.
 #
+# KUBE_PROXY gives kube-proxy's mode for the outside suites that run with it.
+#
 # On failure the logs of everything are collected below target/e2e-logs. With
 # KEEP=1 the cluster stays for a look around.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 lab=$1 name=$2 suite=${3:-dual}
 export WEIR_LAB_PROFILE=${WEIR_LAB_PROFILE:-test}
 
@@ -26,7 +28,7 @@ finish() {
 trap finish EXIT
 
 if [[ $suite =~ ^(network|netpol|cyclonus[12]|anp|cnp)$ ]]; then
-  "$lab" --name "$name" demo --nodes 2
+  "$lab" --name "$name" demo --nodes 2 --kube-proxy "${KUBE_PROXY:-iptables}"
   "$lab" --name "$name" conformance --suite "$suite"
 elif [[ $suite == affinity ]]; then
   "$lab" --name "$name" demo --nodes 2 --kube-proxy none
@@ -37,5 +39,5 @@ elif [[ $suite == services || $suite == networking ]]; then
   "$lab" --name "$name" conformance --suite "$suite"
 else
   "$lab" --name "$name" demo --nodes 2 --family "$suite"
-  WEIR_E2E_LAB=$name scripts/e2e-tests.sh "${@:4}"
+  WEIR_E2E_LAB=$name tests/tools/e2e-tests.sh "${@:4}"
 fi

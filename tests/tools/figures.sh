@@ -3,7 +3,7 @@
 # <!-- /NAME -->, between them. If the benchmark fails, the page stays as it was.
 # usage: figures.sh NAME COMMAND...
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 name=$1
 page=$(grep -lx "<!-- $name -->" docs/reference/performance.md tests/bench/README.md) ||
   { echo "figures: no page has a section $name" >&2; exit 1; }

@@ -2,11 +2,11 @@
 # Runs the OVSDB and ovn-syntax fuzzers in parallel for FUZZ_SECONDS. Findings go to CRATE/fuzz/artifacts; the
 # committed corpus is not modified.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 seconds=${FUZZ_SECONDS:-3600}
 sanitizer=${FUZZ_SANITIZER:-address}
 command -v cargo-fuzz >/dev/null || cargo install --locked cargo-fuzz
-folders=(ovsdb/fuzz ovn-syntax/fuzz)
+folders=(ovsdb/fuzz controller/ovn-syntax/fuzz)
 for folder in "${folders[@]}"; do
   (cd "$folder" && cargo +nightly fuzz build --fuzz-dir . --sanitizer "$sanitizer")
 done

@@ -4,7 +4,7 @@
 #
 # A part is a target of make, or conformance-SUITE. Selected parts run even if they have passed.
 set -uo pipefail
-cd "$(dirname "$0")/.." || exit
+cd "$(dirname "$0")/../.." || exit
 read -ra all <<<"$1"
 read -ra selected <<<"${2:-}"
 page=docs/reference/results.md

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds the manual into target/site/html with mdBook, and fails if a link or an anchor in it is broken.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 site=target/site
 rm -rf $site
 mkdir -p $site/src
@@ -17,6 +17,6 @@ for page in docs/*/*.md; do
   grep -qF "($page)" $site/src/SUMMARY.md || { echo "site: docs/SUMMARY.md does not list $page" >&2; exit 1; }
 done
 # mdBook only warns about text that it takes for HTML and drops, such as <name>.
-scripts/tool.sh mdbook 0.5.2 build $site 2>&1 | tee $site/log
+tests/tools/tool.sh mdbook 0.5.2 build $site 2>&1 | tee $site/log
 if grep -q WARN $site/log; then exit 1; fi
-scripts/tool.sh hyperlink 0.3.2 --check-anchors $site/html
+tests/tools/tool.sh hyperlink 0.3.2 --check-anchors $site/html

@@ -45,7 +45,7 @@ const SOUND: &str = "
 ";
 
 fn parse(yaml: &str) -> Vec<Value> {
-    serde_yaml_ng::from_str(yaml).unwrap()
+    serde_saphyr::from_str(yaml).unwrap()
 }
 
 fn controller(arguments: &[&str]) -> Value {

@@ -1,13 +1,13 @@
-//! The migration's requests to the cluster.
+//! The requests of `migrate` and `migrate-cni`, which write objects with kubectl and wait for their effects.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::object::{is_workload, items, kind, name};
-use crate::cluster::wait::{Progress, Wait};
-use crate::cluster::{Cluster, Container};
+use super::wait::{Progress, Wait};
+use super::{Cluster, Container};
+use crate::util::object::{is_workload, items, kind, list, name};
 
 pub(crate) struct Api<'a> {
     pub(crate) cluster: &'a Cluster,
@@ -21,19 +21,19 @@ impl Api<'_> {
     }
 
     /// Whether the cluster has ValidatingAdmissionPolicies, which Kubernetes 1.29 lacks.
-    pub(super) fn serves_admission_policies(&self) -> Result<bool> {
+    pub(crate) fn serves_admission_policies(&self) -> Result<bool> {
         let group = self.run(&["get", "--raw=/apis/admissionregistration.k8s.io/v1"])?;
         let group: Value = serde_json::from_slice(&group).context("kubectl get printed invalid JSON")?;
         Ok(items(&group["resources"]).iter().any(|resource| kind(resource) == "ValidatingAdmissionPolicy"))
     }
 
     /// The current version of an object.
-    pub(super) fn live(&self, object: &Value) -> Result<Option<Value>> {
+    pub(crate) fn live(&self, object: &Value) -> Result<Option<Value>> {
         Ok(self.cluster.export(&[kind(object), name(object)])?.pop())
     }
 
     /// The pods with that `app` label, except those that were evicted.
-    pub(super) fn pods(&self, app: &str) -> Result<Vec<Value>> {
+    pub(crate) fn pods(&self, app: &str) -> Result<Vec<Value>> {
         self.cluster.export(&[
             "pods",
             &format!("--selector=app={app}"),
@@ -55,8 +55,7 @@ impl Api<'_> {
         if let Some(namespace) = objects.iter().find_map(|object| object["metadata"]["namespace"].as_str()) {
             arguments.extend(["--namespace", namespace]);
         }
-        let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
-        self.cluster.pipe(&arguments, list.to_string().as_bytes()).map(drop)
+        self.cluster.pipe(&arguments, list(objects).to_string().as_bytes()).map(drop)
     }
 
     /// Applies as Helm's field manager. A later `helm upgrade` then meets no conflicts, and applying an
@@ -65,12 +64,12 @@ impl Api<'_> {
         self.write(&APPLY, objects)
     }
 
-    pub(super) fn delete(&self, objects: &[Value]) -> Result<()> {
+    pub(crate) fn delete(&self, objects: &[Value]) -> Result<()> {
         self.write(&["delete", "--ignore-not-found", "--wait=false"], objects)
     }
 
     /// Deletes a workload, but not its pods.
-    pub(super) fn orphan(&self, workload: &Value) -> Result<()> {
+    pub(crate) fn orphan(&self, workload: &Value) -> Result<()> {
         self.delete_and_wait(&["--cascade=orphan", kind(workload), name(workload)])
     }
 
@@ -80,7 +79,7 @@ impl Api<'_> {
     }
 
     /// Has the API server check the deletion of `deleted` and the writes of `applied`, without storing them.
-    pub(super) fn dry_run(&self, deleted: &[Value], applied: &[Value]) -> Result<()> {
+    pub(crate) fn dry_run(&self, deleted: &[Value], applied: &[Value]) -> Result<()> {
         self.write(&["delete", "--ignore-not-found", "--dry-run=server"], deleted)?;
         let mut applied = applied.to_vec();
         // Under their own names, these would be checked as updates of the objects that they replace.
@@ -105,6 +104,6 @@ const APPLY: [&str; 4] = ["apply", "--server-side", "--force-conflicts", "--fiel
 
 /// Whether an object is deleted and created again rather than updated: selectors and `roleRef`s are
 /// immutable, and an update would merge the two pod templates.
-pub(super) fn is_recreated(object: &Value) -> bool {
+pub(crate) fn is_recreated(object: &Value) -> bool {
     is_workload(object) || kind(object).ends_with("RoleBinding")
 }

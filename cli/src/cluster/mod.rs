@@ -3,6 +3,7 @@
 //! It runs `kubectl`, so that the user's context, credentials and plugins apply. `upgrade` and `uninstall` also run in
 //! Helm hooks, whose image has no kubectl, so they open a [`Connection`] from it instead.
 
+mod api;
 mod connection;
 pub(crate) mod database;
 mod exec;
@@ -15,6 +16,7 @@ mod read;
 pub(crate) mod rpc;
 pub(crate) mod service_links;
 mod target;
+pub(crate) mod temporary;
 pub(crate) mod wait;
 pub(crate) mod workloads;
 
@@ -24,6 +26,7 @@ use std::sync::Mutex;
 
 use k8s_openapi::api::apps::v1::Deployment;
 
+pub(crate) use api::{Api, is_recreated};
 pub(crate) use connection::{Connection, Nodes, unless_gone};
 pub(crate) use exec::{Container, program};
 pub(crate) use fields::{EventExt, MetaExt, NodeExt, PodExt};

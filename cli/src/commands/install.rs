@@ -3,29 +3,17 @@
 //! It reads the cluster, surveys each node with a temporary pod, and chooses the values in pure functions of those
 //! two inputs. It then runs Helm, so that the result is an ordinary release.
 
-mod addresses;
-pub(super) mod conflicts;
-pub(super) mod found;
-pub(super) mod helm;
-pub(super) mod overrides;
-pub(super) mod survey;
-#[cfg(test)]
-pub(super) mod tests;
-pub(super) mod values;
-
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use k8s_openapi::api::core::v1::Namespace;
-use serde_json::{Value, json};
 
-use self::found::Found;
-use self::helm::Helm;
-use self::overrides::Overrides;
-use self::values::Choice;
 use super::status;
 use crate::cluster::Cluster;
+use crate::setup::found::Found;
+use crate::setup::helm::Helm;
+use crate::setup::overrides::Overrides;
+use crate::setup::{Findings, check_values, conflicts, document, prepare, survey, values};
 use crate::util::output::{print, say};
 
 /// Options of `install`.
@@ -49,14 +37,6 @@ pub(crate) struct Options {
     /// How long to wait for the checks, and then for Weir
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     timeout: u64,
-}
-
-/// What the user should know before installing.
-#[derive(Debug, Default)]
-pub(crate) struct Findings {
-    /// These need `--force`.
-    pub(crate) problems: Vec<String>,
-    pub(crate) warnings: Vec<String>,
 }
 
 pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
@@ -99,43 +79,6 @@ fn report(findings: &Findings, force: bool) -> Result<()> {
         "nothing was installed; resolve these, or add --force:\n  {}",
         findings.problems.join("\n  ")
     );
-    Ok(())
-}
-
-/// Refuses what Helm would refuse, before anything is changed.
-pub(super) fn check_values(values: &Value, namespace: &str) -> Result<()> {
-    // Only Helm renders these two.
-    let mut renderable = values.clone();
-    json_patch::merge(
-        &mut renderable,
-        &json!({"monitoring": {"prometheusOperator": false, "dashboard": false}}),
-    );
-
-    crate::manifests::objects(&renderable, namespace).map(drop).context("invalid chart values")
-}
-
-/// The values as a file, with the one step that they cannot express.
-fn document(choice: &Choice) -> Result<String> {
-    let mut text = String::new();
-    if !choice.unlabelled.is_empty() {
-        let nodes = choice.unlabelled.join(" ");
-        text += &format!("# These values need: kubectl label node {nodes} {}\n", choice.label);
-    }
-    Ok(text + &crate::yaml::to_string(&choice.values)?)
-}
-
-pub(super) fn prepare(cluster: &Cluster, choice: &Choice) -> Result<()> {
-    let namespace = cluster.namespace();
-    if cluster.find::<Namespace>("", namespace)?.is_none() {
-        let metadata =
-            json!({"name": namespace, "labels": {"pod-security.kubernetes.io/enforce": "privileged"}});
-        let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata});
-        cluster.pipe(&["create", "--filename=-"], object.to_string().as_bytes())?;
-    }
-
-    for node in &choice.unlabelled {
-        cluster.pipe(&["label", "node", node, &choice.label, "--overwrite"], b"")?;
-    }
     Ok(())
 }
 

@@ -6,14 +6,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use k8s_openapi::api::core::v1::{Event, LocalObjectReference, Pod, Service};
+use k8s_openapi::api::core::v1::{
+    self as v1, Capabilities, Event, LocalObjectReference, Pod, PodSpec, SecurityContext, Service,
+};
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::cluster::temporary::{Temporary, words};
 use crate::cluster::wait::Wait;
 use crate::cluster::{Cluster, Container, EventExt, PodExt};
 use crate::health::network_warning;
 use crate::util::json::decode;
+use crate::util::object::list;
 use crate::util::output::say;
 
 const LABEL: &str = "ovn.kubernetes.io/probe";
@@ -64,30 +68,21 @@ impl<'a> Probes<'a> {
         network: Network<'_>,
         seconds: u64,
     ) -> Result<Vec<Result<Probe, String>>> {
-        let (annotations, host_network) = match network {
-            Network::Default => (None, None),
-            Network::Subnet(name) => (Some(json!({crds::keys::LOGICAL_SWITCH: name})), None),
-            Network::Host => (None, Some(true)),
+        let server = self.server(role, command);
+        let on_node = |node: &String| {
+            let mut pod = server.pod_on(node);
+            match network {
+                Network::Default => {}
+                Network::Subnet(name) => {
+                    pod.metadata.annotations =
+                        Some([(crds::keys::LOGICAL_SWITCH.into(), name.into())].into());
+                }
+                Network::Host => pod.spec.get_or_insert_default().host_network = Some(true),
+            }
+            json!(pod)
         };
-        let pods = nodes.iter().map(|node| json!({
-            "apiVersion": "v1", "kind": "Pod",
-            "metadata": {
-                "generateName": format!("{}-{role}-", self.id),
-                "labels": {LABEL: self.id, "role": role},
-                "annotations": annotations,
-            },
-            "spec": {
-                "nodeName": node, "hostNetwork": host_network, "tolerations": [{"operator": "Exists"}],
-                // Ends the pod even if this process is killed.
-                "activeDeadlineSeconds": 3600, "terminationGracePeriodSeconds": 0,
-                "automountServiceAccountToken": false, "imagePullSecrets": self.pull_secrets,
-                "containers": [{
-                    "name": "probe", "image": self.image, "imagePullPolicy": "IfNotPresent", "command": command,
-                    "securityContext": {"capabilities": {"drop": ["ALL"], "add": ["NET_RAW"]}},
-                }],
-            },
-        }));
-        self.create(&json!({"apiVersion": "v1", "kind": "List", "items": pods.collect::<Vec<_>>()}))?;
+        self.create(&list(&nodes.iter().map(on_node).collect::<Vec<_>>()))?;
+
         let wait = Wait::new(Duration::from_secs(seconds));
         // No pod is ready at once.
         std::thread::sleep(Duration::from_secs(1));
@@ -99,6 +94,27 @@ impl<'a> Probes<'a> {
         })?;
         pods.sort_by_key(|pod| nodes.iter().position(|node| node == pod.node_name()));
         Ok(pods.iter().map(|pod| self.probe(pod)).collect())
+    }
+
+    fn server(&self, role: &str, command: &[&str]) -> Temporary {
+        let capabilities = Some(Capabilities { drop: words(&["ALL"]), add: words(&["NET_RAW"]) });
+        let container = v1::Container {
+            name: "probe".into(),
+            image: self.image.clone(),
+            image_pull_policy: Some("IfNotPresent".into()),
+            command: words(command),
+            security_context: Some(SecurityContext { capabilities, ..SecurityContext::default() }),
+            ..v1::Container::default()
+        };
+        let spec = PodSpec {
+            // Ends the pod even if this process is killed.
+            active_deadline_seconds: Some(3600),
+            termination_grace_period_seconds: Some(0),
+            image_pull_secrets: self.pull_secrets.clone(),
+            containers: vec![container],
+            ..PodSpec::default()
+        };
+        Temporary::new(&format!("{}-{role}", self.id), spec).labelled(&[(LABEL, &self.id), ("role", role)])
     }
 
     fn probe(&self, pod: &Pod) -> Result<Probe, String> {

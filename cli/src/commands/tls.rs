@@ -8,11 +8,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
 use k8s_openapi::api::core::v1::Secret;
+use runtime::serve::DatabaseFiles as Files;
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use secure::DatabaseFiles as Files;
 use serde_json::json;
 
 use crate::cluster::database::storage;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::{install, manifests, migrate, migrate_cni};
+use super::{manifests, migrate, migrate_cni};
 use crate::manifests::parse;
 use crate::manifests::real::helm;
 use crate::util::flags::Flags;
@@ -100,7 +100,7 @@ fn no_way_is_less_safe_than_another() {
     for (way, objects) in [
         ("helm template", template(&[], &members)),
         ("weir manifests", manifests::tests::documents(&[])),
-        ("weir install", helm_install(&install::tests::chosen_values())),
+        ("weir install", helm_install(&crate::setup::tests::chosen_values())),
         ("weir migrate-cni", template(&["--is-upgrade"], &migrate_cni::tests::final_values())),
         ("weir migrate", migrate::tests::migrated_objects()),
         ("an upgrade", template(&["--is-upgrade"], &stored_by_an_earlier_release)),

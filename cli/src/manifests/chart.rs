@@ -70,7 +70,7 @@ fn execute(name: &str, data: &gotmpl::Value) -> gotmpl::Result<String> {
 
 /// The chart's default values.
 pub(crate) fn defaults() -> Result<Value> {
-    Ok(serde_yaml_ng::from_str(chart_file!("values.yaml"))?)
+    Ok(serde_saphyr::from_str(chart_file!("values.yaml"))?)
 }
 
 /// The JSON schema of the values.

@@ -10,8 +10,8 @@ mod values;
 
 use anyhow::Result;
 use clap::ValueEnum;
-use serde::Deserialize;
 use serde_json::Value;
+use serde_saphyr::{DuplicateKeyPolicy, NonFiniteFloatPolicy};
 
 pub(crate) use chart::{Release, defaults};
 pub(crate) use values::read_values;
@@ -74,6 +74,15 @@ pub(crate) fn stream(texts: &[String]) -> String {
 
 /// Parses what the chart rendered.
 pub(crate) fn parse(yaml: &str) -> Result<Vec<Value>> {
-    let documents = serde_yaml_ng::Deserializer::from_str(yaml).map(Option::<Value>::deserialize);
-    Ok(documents.filter_map(Result::transpose).collect::<Result<_, _>>()?)
+    // As in YAML 1.2, so that a user's value which a template leaves unquoted stays a string where it can.
+    let options = serde_saphyr::options! {
+        strict_booleans: true,
+        leading_zero_numbers_as_strings: true,
+        underscored_numbers_as_strings: true,
+        non_finite_float_policy: NonFiniteFloatPolicy::AsString,
+        duplicate_keys: DuplicateKeyPolicy::LastWins,
+        budget: None,
+        with_snippet: false,
+    };
+    Ok(serde_saphyr::from_multiple_with_options(yaml, options)?)
 }

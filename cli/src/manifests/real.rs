@@ -294,7 +294,7 @@ fn two_renderings_are_equal_and_hold_no_key() {
 #[test]
 fn versions_are_the_workspace_version() {
     let text = std::fs::read_to_string(folder().join("Chart.yaml")).unwrap();
-    let metadata: Value = serde_yaml_ng::from_str(&text).unwrap();
+    let metadata: Value = serde_saphyr::from_str(&text).unwrap();
     let tag = concat!("v", env!("CARGO_PKG_VERSION"));
     assert_eq!(metadata["version"], env!("CARGO_PKG_VERSION"));
     assert_eq!(metadata["appVersion"], tag);

@@ -25,7 +25,7 @@ const PLUGINS: [&str; 9] = [
 /// The same for programs that may only enforce NetworkPolicies.
 const POLICY_CONTROLLERS: [&str; 2] = ["kube-router", "kube-network-policies"];
 
-pub(super) fn check(found: &Found, values: &Value, findings: &mut Findings) {
+pub(crate) fn check(found: &Found, values: &Value, findings: &mut Findings) {
     if values["networking"]["secondary"] != true {
         other_plugins(found, values, findings);
         bundled_with_k3s(found, findings);

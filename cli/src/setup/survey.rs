@@ -7,13 +7,18 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use ipnet::IpNet;
-use k8s_openapi::api::core::v1::{ContainerState, Namespace, Node, Pod};
+use k8s_openapi::api::core::v1::{
+    Container, ContainerState, EmptyDirVolumeSource, LocalObjectReference, Namespace, Node, Pod, PodSpec,
+    Volume,
+};
 use serde_json::{Value, json};
 
 use super::found::Found;
+use crate::cluster::temporary::Temporary;
 use crate::cluster::wait::{Progress, Wait};
 use crate::cluster::{Cluster, MetaExt, PodExt};
 use crate::util::json::{field, items};
+use crate::util::object::list;
 use crate::util::output::first_few;
 
 const NAME: &str = "weir-check";
@@ -54,11 +59,10 @@ pub(crate) fn run(
     let namespace = format!("--namespace={}", if exists { cluster.namespace() } else { "kube-system" });
     let delete_pods = || cluster.pipe(&["delete", "pods", &namespace, SELECTOR], b"");
 
-    let pods: Vec<_> = found.reachable_nodes().map(|node| pod(node, &values)).collect();
-    let list = json!({"apiVersion": "v1", "kind": "List", "items": pods});
+    let pods: Vec<_> = found.reachable_nodes().map(|node| json!(pod(node, &values))).collect();
     let created = retry_without_account(timeout, || {
         delete_pods()?;
-        cluster.pipe(&["create", &namespace, "--filename=-"], list.to_string().as_bytes()).map(drop)
+        cluster.pipe(&["create", &namespace, "--filename=-"], list(&pods).to_string().as_bytes()).map(drop)
     });
 
     let surveys = created.and_then(|()| wait(cluster, &namespace, pods.len(), timeout));
@@ -73,48 +77,42 @@ pub(super) fn retry_without_account(timeout: Duration, create: impl FnMut() -> R
     Wait::new(timeout).poll(create, |result| !result.as_ref().is_err_and(lacks_account))
 }
 
-fn pod(node: &Node, values: &Value) -> Value {
+fn pod(node: &Node, values: &Value) -> Pod {
     let tag = field(values, "/image/tag").trim();
     let separator = if tag.is_empty() { "" } else { ":" };
     let image = format!("{}{separator}{tag}", field(values, "/image/repository").trim());
-    let secrets: Value = items(&values["image"]["pullSecrets"]).map(|name| json!({"name": name})).collect();
+    let secrets = items(&values["image"]["pullSecrets"]).filter_map(Value::as_str);
+
+    let container = Container {
+        name: NAME.into(),
+        image: Some(image),
+        image_pull_policy: values["image"]["pullPolicy"].as_str().map(String::from),
+        ..Container::default()
+    };
+    let spec = PodSpec {
+        host_network: Some(true),
+        host_pid: Some(true),
+        dns_policy: Some("ClusterFirstWithHostNet".into()),
+        restart_policy: Some("Never".into()),
+        termination_grace_period_seconds: Some(1),
+        image_pull_secrets: Some(secrets.map(|name| LocalObjectReference { name: name.into() }).collect()),
+        containers: vec![container],
+        ..PodSpec::default()
+    };
+    let mut check = Temporary::new(NAME, spec);
+    check.make_privileged();
+    check.run(SCRIPT, &[]);
 
     let system = node.status.as_ref().and_then(|status| status.node_info.as_ref());
     let needs_proxy = field(values, "/apiServer/host").is_empty();
-    let env = json!([
-        {"name": "RUNTIME", "value": system.map(|it| &it.container_runtime_version)},
-        {"name": "POD_UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}},
-        {"name": "NODE_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.hostIP"}}},
-        {"name": "ASK_API", "value": if needs_proxy { "true" } else { "" }},
-    ]);
+    check.set_env("RUNTIME", system.map_or("", |it| &it.container_runtime_version));
+    check.set_env_from("POD_UID", "metadata.uid");
+    check.set_env_from("NODE_IP", "status.hostIP");
+    check.set_env("ASK_API", if needs_proxy { "true" } else { "" });
 
-    json!({
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {"generateName": format!("{NAME}-"), "labels": {"app": NAME}},
-        "spec": {
-            "nodeName": node.metadata.name,
-            "hostNetwork": true,
-            "hostPID": true,
-            "dnsPolicy": "ClusterFirstWithHostNet",
-            "restartPolicy": "Never",
-            "automountServiceAccountToken": false,
-            "terminationGracePeriodSeconds": 1,
-            "tolerations": [{"operator": "Exists"}],
-            "imagePullSecrets": secrets,
-            "containers": [{
-                "name": NAME,
-                "image": image,
-                "imagePullPolicy": values["image"]["pullPolicy"],
-                // The kubelet would expand `$(NAME)` and `$$`.
-                "command": ["sh", "-c", SCRIPT.replace('$', "$$")],
-                "env": env,
-                "securityContext": {"privileged": true, "runAsUser": 0},
-                "volumeMounts": [{"name": "memory", "mountPath": "/memory"}],
-            }],
-            "volumes": [{"name": "memory", "emptyDir": {"medium": "Memory"}}],
-        },
-    })
+    let memory = EmptyDirVolumeSource { medium: Some("Memory".into()), ..EmptyDirVolumeSource::default() };
+    check.mount(Volume { name: "memory".into(), empty_dir: Some(memory), ..Volume::default() }, "/memory");
+    check.pod_on(node.metadata.name())
 }
 
 fn wait(

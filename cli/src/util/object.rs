@@ -1,7 +1,7 @@
 //! Reads Kubernetes objects in JSON form, which a backup must keep with every field. A workload and a pod are read
 //! alike.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 pub(crate) use super::json::field as text;
 use super::output::first_few;
@@ -9,6 +9,11 @@ use super::output::first_few;
 /// The elements of an array, or none.
 pub(crate) fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// Several objects as one, for kubectl.
+pub(crate) fn list(objects: &[Value]) -> Value {
+    json!({"apiVersion": "v1", "kind": "List", "items": objects})
 }
 
 pub(crate) fn kind(object: &Value) -> &str {

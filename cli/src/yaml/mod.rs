@@ -1,7 +1,7 @@
 //! YAML as kubectl and Helm understand it: version 1.1, converted to JSON.
 //!
-//! Users' files are read here, within limits. `serde_yaml_ng` reads only what Weir wrote itself: it follows
-//! version 1.2, and parses a whole document before it checks any limit.
+//! Users' files are read here, within limits. `serde_saphyr` reads only what Weir wrote itself, because it
+//! types some scalars differently than kubectl.
 
 mod scalar;
 #[cfg(test)]

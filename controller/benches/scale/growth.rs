@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use controller_core::model::facts::{Kind, ObjectRef};
+use controller_core::model::compiled::{Kind, ObjectRef};
 use controller_core::model::resource::Resource;
 use ovsdb::testing::{Database, northbound};
 use serde::Deserialize;
@@ -55,9 +55,9 @@ pub struct Measured {
 
 /// Fails if a kind has no scenario, unless a cluster has only a few of it.
 pub fn scenarios() -> Vec<Scenario> {
-    let all: Vec<Scenario> = serde_yaml_ng::from_str(include_str!("growth.yaml")).unwrap();
+    let all: Vec<Scenario> = serde_saphyr::from_str(include_str!("growth.yaml")).unwrap();
     let few = [Kind::ConfigMap, Kind::ServiceCidr, Kind::BaselineAdminNetworkPolicy].into_iter();
-    let few = few.chain(["tenant-network-classes", "host-firewalls"].map(Kind::Other));
+    let few = few.chain([Kind::TenantNetworkClass, Kind::HostFirewall]);
     let covered: Vec<_> =
         all.iter().flat_map(|it| &it.each).map(|body| reference(body).kind).chain(few).collect();
     let missing: Vec<_> = kinds().filter(|kind| !covered.contains(kind)).collect();
@@ -75,7 +75,7 @@ fn fill(template: &Value, copy: usize) -> Value {
 }
 
 fn reference(body: &Value) -> ObjectRef {
-    let named = |kind: &Kind| Resource::of(*kind).is_some_and(|resource| body["kind"] == resource.name);
+    let named = |kind: &Kind| body["kind"] == Resource::of(*kind).name;
     let kind = kinds().find(named).unwrap_or_else(|| panic!("unknown kind: {body}"));
     let text = |field| body["metadata"][field].as_str().unwrap_or_default();
     ObjectRef::namespaced(kind, text("namespace"), text("name"))

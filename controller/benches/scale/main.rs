@@ -1,5 +1,5 @@
 //! The controller's core at scale, with the API server and the database in memory. See `tests/bench/README.md`.
-#![allow(missing_docs, unreachable_pub, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+#![allow(unreachable_pub, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 #![allow(clippy::cast_precision_loss)]
 
 mod cluster;

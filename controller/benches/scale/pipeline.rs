@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use controller_core::model::compiled::{Kind, ObjectRef};
+use controller_core::model::config::Config;
 use controller_core::model::decode::Decoder;
-use controller_core::model::facts::{Kind, ObjectRef};
-use controller_core::model::io::{Config, Input, KubeError, KubeWrite, Output};
-use controller_core::model::objects::Object;
+use controller_core::model::io::{Input, KubeError, KubeWrite, Output};
+use controller_core::model::watched::Object;
 use controller_core::pipeline::Core;
-use controller_core::world::NEEDED;
 use ovsdb::testing::{Database, northbound};
 use serde_json::{Value, json};
 use stats_alloc::Region;
@@ -21,7 +21,7 @@ const UNIX_S: i64 = 1_800_000_000;
 
 /// The kinds that the controller lists.
 pub fn kinds() -> impl Iterator<Item = Kind> {
-    NEEDED.into_iter().chain(Kind::EXTENSIONS.iter().copied())
+    Kind::NEEDED.iter().copied()
 }
 
 fn config() -> Config {
@@ -67,7 +67,7 @@ impl Api {
         body["metadata"]["resourceVersion"] = self.version.to_string().into();
         let text = body.to_string();
         let decoder = self.decoders.entry(object.kind).or_insert_with(|| Decoder::new(object.kind));
-        let decoded = decoder.object(&text).unwrap();
+        let decoded = decoder.decode(&text).unwrap();
         self.objects.insert(object.clone(), text);
         decoded
     }
@@ -126,7 +126,7 @@ impl Api {
     fn list(&self, kind: Kind) -> Vec<Object> {
         let mut decoder = Decoder::new(kind);
         let of_kind = self.objects.iter().filter(|(object, _)| object.kind == kind);
-        of_kind.map(|(_, text)| decoder.object(text).unwrap()).collect()
+        of_kind.map(|(_, text)| decoder.decode(text).unwrap()).collect()
     }
 }
 
@@ -143,7 +143,7 @@ pub struct Line {
 impl Line {
     pub fn new() -> Self {
         Self {
-            core: Core::new(config(), controller_core::compile::compile).with_extensions(),
+            core: Core::new(config()),
             inputs: VecDeque::new(),
             now_ms: 0,
             spent: Duration::ZERO,

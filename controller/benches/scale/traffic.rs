@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use controller_core::model::facts::{Kind, ObjectRef};
+use controller_core::model::compiled::{Kind, ObjectRef};
 use ovsdb::testing::{Database, northbound};
 use serde_json::{Value, json};
 use stats_alloc::Region;

@@ -90,7 +90,11 @@ async fn run(mut paths: Paths, settings: &Settings) -> Result<()> {
         "--node-certificates needs --tls and --pod"
     );
     anyhow::ensure!(!settings.ipsec || settings.pod.is_some(), "--ipsec needs --pod");
-    logging::start(logging::Format::Text, logging::parse_filter(&settings.log)?, std::io::stderr)?;
+    runtime::logging::start(
+        runtime::logging::Format::Text,
+        runtime::logging::parse_filter(&settings.log)?,
+        std::io::stderr,
+    )?;
     runtime::process::raise_file_limit();
     let mut terminate = signal(SignalKind::terminate())?;
     std::fs::create_dir_all(&paths.run)?;

@@ -6,7 +6,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{ListParams, ObjectMeta, Patch, PatchParams};
 use kube::{Api, Client};
-use secure::DatabaseFiles;
+use runtime::serve::DatabaseFiles;
 use tracing::{info, warn};
 
 use crate::api::refresh_volumes;

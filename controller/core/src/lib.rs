@@ -18,10 +18,6 @@
 //! - A shared unit: `SharedUnit` in `model/projected/shared.rs`, and `shared` in `compile/mod.rs`. Units ask for it
 //!   with `rows::need`.
 //! - A form of Kubernetes write: `Fields` in `model/compiled/`, and `reconcile/publish/plan.rs`.
-//!
-//! Inside the core, import from `model::compiled`, `model::watched`, `model::projected`, `model::dependencies`,
-//! `compile::view` and `reconcile`. The paths `model::facts`, `model::objects`, `model::view`, `model::keys` and
-//! `compile::View` lead to the types in `compat/`, which the controller uses.
 
 pub mod model;
 
@@ -29,18 +25,16 @@ pub mod ipam;
 
 mod selection;
 
-pub mod stores;
+pub(crate) mod stores;
 
 pub mod world;
 
 pub mod compile;
 
 mod reconcile;
+pub use reconcile::commit::{EPOCH_KEY, fence};
 
 pub mod pipeline;
-
-mod compat;
-pub use compat::{commit, desired, engine, publish};
 
 #[cfg(test)]
 mod tests;

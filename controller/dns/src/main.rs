@@ -66,7 +66,11 @@ async fn main() -> Result<()> {
             namespaces: namespaces.into_iter().collect(),
             grants: Arc::new(Grants::new(&shared_services, outside_names)),
         });
-    logging::start(logging::Format::Message, logging::Filter::new("weir_dns=info"), std::io::stderr)?;
+    runtime::logging::start(
+        runtime::logging::Format::Message,
+        runtime::logging::Filter::new("weir_dns=info"),
+        std::io::stderr,
+    )?;
     runtime::process::raise_file_limit();
 
     let mut terminate = signal(SignalKind::terminate())?;

@@ -33,11 +33,10 @@ use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use controller_core::model::compiled::ObjectRef;
 use controller_core::model::decode::Decoder;
-use controller_core::model::facts::ObjectRef;
-use controller_core::model::objects::Object;
 use controller_core::model::resource::Resource;
-use controller_core::model::update::Decoded;
+use controller_core::model::watched::Object;
 
 const LIMITS: Limits = Limits { line: 1 << 20, buffer: 1_024 };
 /// Delay between attempts to bind.
@@ -56,13 +55,7 @@ pub trait Source: Send + Sync + 'static {
     /// The facts of an object.
     fn explain(&self, object: ObjectRef) -> BoxFuture<'_, Option<Value>>;
     /// What applying these objects would do; `null` while that cannot be computed.
-    fn preview(&self, _objects: Vec<Object>) -> BoxFuture<'_, Option<Value>> {
-        Box::pin(async { Some(Value::Null) })
-    }
-    /// Like [`Self::preview`], for objects as the core reads them.
-    fn preview_decoded(&self, objects: Vec<Decoded>) -> BoxFuture<'_, Option<Value>> {
-        self.preview(objects.into_iter().map(Object::from).collect())
-    }
+    fn preview(&self, objects: Vec<Object>) -> BoxFuture<'_, Option<Value>>;
     /// The pipeline's counters.
     fn counters(&self) -> BoxFuture<'_, Option<Value>>;
     /// A subscription to changes.
@@ -101,7 +94,7 @@ async fn preview(source: &dyn Source, request: PreviewParams) -> Result<Value, E
         objects.push(decoded.map_err(|bad| invalid_params(format!("{name}: {}", bad.problem)))?);
     }
     let _turn = ONE_AT_A_TIME.lock().await;
-    let mut answer = source.preview_decoded(objects).await.ok_or_else(unavailable)?;
+    let mut answer = source.preview(objects).await.ok_or_else(unavailable)?;
     if answer.is_null() {
         return Err(ErrorObjectOwned::owned(UNAVAILABLE, "the controller is still loading", None::<()>));
     }

@@ -30,7 +30,7 @@ const NOT_LOADED: &str = "northbound database is not loaded";
 
 /// State for the HTTP handlers.
 #[derive(Clone)]
-pub struct Health {
+pub(crate) struct Health {
     /// State of core and database.
     pub shared: Shared,
     /// State of watches.
@@ -40,12 +40,12 @@ pub struct Health {
     /// State of the leader election.
     pub election: LeaderGuard,
     /// Cancelled on shutdown, which fails readiness.
-    pub stopping: CancellationToken,
+    pub(crate) stopping: CancellationToken,
 }
 
 impl Health {
     /// Why the process is not ready; empty when it is.
-    pub fn unready(&self) -> Vec<String> {
+    pub(crate) fn unready(&self) -> Vec<String> {
         let mut reasons: Vec<String> = self
             .watches
             .missing()
@@ -68,7 +68,7 @@ impl Health {
     }
 
     /// Why the process should be restarted; empty when it should not.
-    pub fn dead(&self) -> Vec<String> {
+    pub(crate) fn dead(&self) -> Vec<String> {
         let limit = if self.shared.loop_is_busy() { ENDLESS } else { STUCK };
         match self.shared.snapshot().at {
             Some(at) if at.elapsed() > limit => {
@@ -93,11 +93,11 @@ impl Health {
 
 /// TLS settings for `/metrics`.
 #[derive(Clone)]
-pub struct Secure {
+pub(crate) struct Secure {
     /// Certificate and versions.
     pub config: Arc<rustls::ServerConfig>,
     /// Authorizes clients.
-    pub access: secure::Access,
+    pub access: runtime::serve::Access,
 }
 
 fn response(reasons: &[String]) -> (StatusCode, String) {
@@ -142,7 +142,7 @@ async fn metrics(State(health): State<Health>) -> impl IntoResponse {
 ///
 /// # Errors
 /// If an address cannot be bound.
-pub async fn bind(addresses: &[SocketAddr]) -> Result<Vec<TcpListener>, String> {
+pub(crate) async fn bind(addresses: &[SocketAddr]) -> Result<Vec<TcpListener>, String> {
     let mut listeners = Vec::new();
     for address in addresses {
         let listener = TcpListener::bind(address).await.map_err(|error| {
@@ -155,7 +155,7 @@ pub async fn bind(addresses: &[SocketAddr]) -> Result<Vec<TcpListener>, String> 
 
 /// Serves until `stop`. With `secure`, metrics require TLS and a token. Probes work with and without TLS and
 /// need no token, since the kubelet sends none.
-pub async fn serve(
+pub(crate) async fn serve(
     listeners: Vec<TcpListener>,
     health: Health,
     secure: Option<Secure>,
@@ -166,11 +166,11 @@ pub async fn serve(
         let (secure, stop) = (secure.clone(), stop.clone());
         async move {
             let Some(Secure { config, access }) = secure else {
-                return secure::http(listener, probes.merge(metrics_routes), stop).await;
+                return runtime::serve::http(listener, probes.merge(metrics_routes), stop).await;
             };
-            let guard = axum::middleware::from_fn_with_state(access, secure::guard);
+            let guard = axum::middleware::from_fn_with_state(access, runtime::serve::guard);
             let all = probes.clone().merge(metrics_routes.layer(guard));
-            if let Err(error) = secure::serve(listener, config, all, probes, stop).await {
+            if let Err(error) = runtime::serve::serve(listener, config, all, probes, stop).await {
                 tracing::error!(%error, "probe server failed");
             }
         }
@@ -178,7 +178,7 @@ pub async fn serve(
     futures::future::join_all(servers).await;
 }
 
-/// Serves until `stop`, without requiring TLS or a token. See [`secure::hide_names`] for what a token adds.
+/// Serves until `stop`, without requiring TLS or a token. See [`runtime::serve::hide_names`] for what a token adds.
 pub(crate) async fn serve_open(
     listeners: Vec<TcpListener>,
     health: Health,
@@ -186,8 +186,9 @@ pub(crate) async fn serve_open(
     client: kube::Client,
     stop: CancellationToken,
 ) {
-    let routes = health.clone().probes().merge(secure::hide_names(health.metrics_routes(), client));
-    let serve =
-        |listener| secure::serve_with_optional_tls(listener, tls.clone(), routes.clone(), stop.clone());
+    let routes = health.clone().probes().merge(runtime::serve::hide_names(health.metrics_routes(), client));
+    let serve = |listener| {
+        runtime::serve::serve_with_optional_tls(listener, tls.clone(), routes.clone(), stop.clone())
+    };
     futures::future::join_all(listeners.into_iter().map(serve)).await;
 }

@@ -1,4 +1,4 @@
 //! Probes, metrics and the diagnostics socket.
 
 pub mod diagnostics;
-pub mod health;
+pub(crate) mod health;

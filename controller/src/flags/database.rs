@@ -111,9 +111,9 @@ fn endpoints(
 }
 
 /// The certificate files, if an endpoint needs them.
-pub(super) fn tls(endpoints: &str, env: &impl Fn(&str) -> Option<String>) -> Option<TlsFiles> {
+pub(super) fn tls(endpoints: &str, directory: &str) -> Option<TlsFiles> {
     endpoints.split(',').any(|e| e.trim().starts_with("ssl:")).then(|| {
-        let directory = PathBuf::from(env("WEIR_TLS_DIRECTORY").unwrap_or_else(|| TLS_DIRECTORY.to_owned()));
+        let directory = PathBuf::from(if directory.is_empty() { TLS_DIRECTORY } else { directory });
         TlsFiles::new(directory.join("cacert"))
             .identity(directory.join("cert"), directory.join("key"))
             .reconnect_when_changed(TLS_RELOAD_INTERVAL)
@@ -133,7 +133,7 @@ mod tests {
     ) -> Result<(String, Option<TlsFiles>), SettingError> {
         let env = |name: &str| env.iter().find(|(n, _)| *n == name).map(|(_, v)| (*v).to_owned());
         let endpoints = nb_endpoints(flag, &env, ssl)?;
-        let tls = tls(&endpoints, &env);
+        let tls = tls(&endpoints, &env("WEIR_TLS_DIRECTORY").unwrap_or_default());
         Ok((endpoints, tls))
     }
 

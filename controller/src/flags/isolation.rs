@@ -7,10 +7,7 @@ use super::settings::{SettingError, invalid};
 
 impl Flags {
     /// The settings that keep tenants apart.
-    ///
-    /// # Errors
-    /// The first invalid flag.
-    pub fn isolation(&self) -> Result<Isolation, SettingError> {
+    pub(super) fn isolation(&self) -> Result<Isolation, SettingError> {
         let limit = |flag: &str, value: u64| {
             i32::try_from(value)
                 .map(i32::unsigned_abs)
@@ -30,17 +27,16 @@ impl Flags {
             return Err(invalid("--enable-port-security", "port security is always the default", remedy));
         }
 
-        let mut isolation = Isolation::default();
-        isolation.admission_policies = self.values.admission_policies;
-        isolation.flow_budget = limit("--flow-budget", self.values.flow_budget)?.into();
-        isolation.namespace_flow_budget =
-            limit("--namespace-flow-budget", self.values.namespace_flow_budget)?.into();
-        isolation.tenant_flow_budget = limit("--tenant-flow-budget", self.values.tenant_flow_budget)?.into();
-        isolation.namespace_change_rate =
-            limit("--namespace-change-rate", self.values.namespace_change_rate)?.into();
-        isolation.conntrack_limit = limit("--pod-conntrack-limit", self.values.pod_conntrack_limit)?;
-        isolation.control_plane_rate = limit("--control-plane-rate", self.values.control_plane_rate)?;
-        Ok(isolation)
+        let values = &self.values;
+        Ok(Isolation {
+            admission_policies: values.admission_policies,
+            flow_budget: limit("--flow-budget", values.flow_budget)?.into(),
+            namespace_flow_budget: limit("--namespace-flow-budget", values.namespace_flow_budget)?.into(),
+            tenant_flow_budget: limit("--tenant-flow-budget", values.tenant_flow_budget)?.into(),
+            namespace_change_rate: limit("--namespace-change-rate", values.namespace_change_rate)?.into(),
+            conntrack_limit: limit("--pod-conntrack-limit", values.pod_conntrack_limit)?,
+            control_plane_rate: limit("--control-plane-rate", values.control_plane_rate)?,
+        })
     }
 }
 

@@ -7,7 +7,6 @@ mod addresses;
 mod config;
 mod database;
 mod isolation;
-pub mod options;
 pub mod settings;
 pub(crate) mod syntax;
 pub mod table;
@@ -24,7 +23,7 @@ pub struct Flags {
     /// Whether `--enable-flow-records` is on the command line.
     flows_given: bool,
     /// Each value as it was written, for warnings.
-    pub(crate) texts: Vec<(&'static Flag, String)>,
+    texts: Vec<(&'static Flag, String)>,
 }
 
 /// Builds the command line from the flag table.
@@ -91,14 +90,20 @@ impl Flags {
         Ok(Self { values: Values::from_arg_matches(&matches)?, flows_given, texts })
     }
 
-    /// The value of `-v`.
-    pub fn verbosity(&self) -> u64 {
-        self.values.verbosity
-    }
+    /// Starts logging as the flags and the environment say. `env` reads a variable.
+    ///
+    /// # Errors
+    /// If the format or the filter is invalid.
+    pub fn start_logging(&self, env: impl Fn(&str) -> Option<String>) -> Result<(), String> {
+        let format = env("WEIR_LOG_FORMAT").filter(|text| !text.is_empty());
+        let format = match format.as_deref().unwrap_or(&self.values.log_format) {
+            "text" => runtime::logging::Format::Text,
+            "json" => runtime::logging::Format::Json,
+            other => return Err(format!("--log-format: `{other}` is unknown; use text or json")),
+        };
 
-    /// The value of `--log-format`.
-    pub fn log_format(&self) -> &str {
-        &self.values.log_format
+        let filter = settings::or_variable(&self.values.log_filter, "WEIR_LOG", &env);
+        crate::telemetry::logs::start(format, &filter, self.values.verbosity)
     }
 
     /// Warnings for flags that have no effect but were set to a value that would change behaviour.
@@ -225,16 +230,6 @@ mod tests {
     }
 
     #[test]
-    #[allow(deprecated)]
-    fn released_lookups_by_name_still_work() {
-        let flags = parse(&["--enable-anp", "--default-ls=x", "--default-ls=y", "-v=3"]);
-        assert!(flags.bool("enable-anp") && flags.bool("enable-lb") && !flags.bool("standby"));
-        assert_eq!((flags.text("default-ls"), flags.text("no-such-flag")), ("y", ""));
-        assert_eq!(flags.number("v"), 3);
-        assert_eq!(flags.duration("nodepg-probe-time"), Duration::from_secs(60));
-    }
-
-    #[test]
     fn kube_ovn_manifest_flags_are_accepted() {
         let flags = parse(&[
             "--default-ls=ovn-default",
@@ -269,7 +264,7 @@ mod tests {
             "-v=3",
             "--image=registry/kube-ovn:v1",
         ]);
-        assert_eq!(flags.verbosity(), 3);
+        assert_eq!(flags.values.verbosity, 3);
         assert_eq!(flags.tolerated().len(), 5);
         assert_eq!(flags.warnings(), [""; 0]);
     }

@@ -9,12 +9,11 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use super::addresses::{DualCidr, excludes, gateway};
-use super::config::switch;
+use super::config::core_config;
 use super::table::Values;
 use super::{Flags, database};
 use crate::kube::leader_election::Timing;
-use controller_core::model::io::{Config, DefaultUnderlay};
+use controller_core::model::config::Config;
 
 /// An invalid flag or environment variable.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
@@ -25,11 +24,33 @@ pub struct SettingError {
     /// What is wrong.
     pub problem: String,
     /// How to fix it.
-    pub remedy: String,
+    pub(crate) remedy: String,
 }
 
 pub(super) fn invalid(name: &str, problem: impl Into<String>, remedy: impl Into<String>) -> SettingError {
     SettingError { name: name.to_owned(), problem: problem.into(), remedy: remedy.into() }
+}
+
+/// The text of a flag, or if that is empty, of the variable behind it. The chart passes variables, because it may be used
+/// with an older image, which would reject a new flag.
+pub(super) fn or_variable(flag: &str, variable: &str, env: &impl Fn(&str) -> Option<String>) -> String {
+    if flag.is_empty() { env(variable).unwrap_or_default() } else { flag.to_owned() }
+}
+
+/// Reads a boolean variable as the daemon does.
+pub(super) fn switch(name: &str, env: &impl Fn(&str) -> Option<String>) -> Result<bool, SettingError> {
+    let text = env(name).unwrap_or_default();
+    crds::spelling::switch(&text)
+        .map_err(|_| invalid(name, format!("`{text}` is not a boolean"), "give true or false"))
+}
+
+/// Where the admission webhook listens.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Webhook {
+    pub(crate) ip: IpAddr,
+    pub(crate) port: u16,
+    /// Whether the route through a Service is tried before the direct one.
+    pub(crate) via_service: bool,
 }
 
 /// The process configuration.
@@ -38,21 +59,21 @@ pub struct Settings {
     /// For the pipeline core.
     pub core: Config,
     /// Northbound database: `tcp:…`, `ssl:…` or `unix:…`, comma separated.
-    pub nb_endpoints: String,
+    pub(crate) nb_endpoints: String,
     /// Certificate files, when an endpoint is `ssl:`.
-    pub nb_tls: Option<ovsdb::TlsFiles>,
+    pub(crate) nb_tls: Option<ovsdb::TlsFiles>,
     /// Southbound database, for chassis; `None` if not configured.
-    pub sb_endpoints: Option<String>,
+    pub(crate) sb_endpoints: Option<String>,
     /// The databases are the chart's own, which may still be moving to TLS.
-    pub follows_members: bool,
+    pub(crate) follows_members: bool,
     /// Its certificate files.
-    pub sb_tls: Option<ovsdb::TlsFiles>,
+    pub(crate) sb_tls: Option<ovsdb::TlsFiles>,
     /// How long connecting to the database may take.
-    pub nb_connect_timeout: Duration,
+    pub(crate) nb_connect_timeout: Duration,
     /// How long one request to the database may take.
-    pub nb_request_timeout: Duration,
+    pub(crate) nb_request_timeout: Duration,
     /// Idle time after which the database connection is probed.
-    pub nb_probe_interval: Duration,
+    pub(crate) nb_probe_interval: Duration,
     /// Kubeconfig file, or the pod's service account.
     pub kubeconfig: Option<PathBuf>,
     /// Namespace of the Lease and of this pod.
@@ -60,7 +81,7 @@ pub struct Settings {
     /// This pod's name (host name outside a pod).
     pub pod_name: String,
     /// This pod's UID, when the environment has it.
-    pub pod_uid: Option<String>,
+    pub(crate) pod_uid: Option<String>,
     /// Leadership timings.
     pub lease: Timing,
     /// Stay out of the leader election.
@@ -72,7 +93,11 @@ pub struct Settings {
     /// TLS configuration for `/metrics`, if enabled.
     pub secure: Option<Arc<rustls::ServerConfig>>,
     /// Unix socket of the diagnostics API.
-    pub diagnostics_socket: PathBuf,
+    pub(crate) diagnostics_socket: PathBuf,
+    /// `None` if the webhook is off.
+    pub(crate) webhook: Option<Webhook>,
+    /// `--enable-external-vpc`.
+    pub(crate) external_vpcs: bool,
 }
 
 impl Settings {
@@ -81,19 +106,23 @@ impl Settings {
     /// # Errors
     /// The first invalid setting.
     pub fn new(flags: &Flags, env: impl Fn(&str) -> Option<String>) -> Result<Self, SettingError> {
-        let flags = &flags.values;
         let env = |name: &str| env(name).map(|v| v.trim().to_owned()).filter(|v| !v.is_empty());
         let pod_name =
             env("POD_NAME").or_else(|| env("HOSTNAME")).unwrap_or_else(|| "kube-ovn-controller".to_owned());
         let namespace = env("POD_NAMESPACE").unwrap_or_else(|| "kube-system".to_owned());
+        let core = core_config(flags, &namespace, &env)?;
+
+        let flags = &flags.values;
         let ssl = switch("ENABLE_SSL", &env)?;
         let nb_endpoints = database::nb_endpoints(&flags.ovn_nb_addr, &env, ssl)?;
         let sb_endpoints = database::sb_endpoints(&flags.ovn_sb_addr, &env, ssl)?;
+        let tls_directory = or_variable(&flags.tls_directory, "WEIR_TLS_DIRECTORY", &env);
+
         Ok(Self {
-            core: core_config(flags, &namespace)?,
-            nb_tls: database::tls(&nb_endpoints, &env),
+            core,
+            nb_tls: database::tls(&nb_endpoints, &tls_directory),
             nb_endpoints,
-            sb_tls: sb_endpoints.as_deref().and_then(|endpoints| database::tls(endpoints, &env)),
+            sb_tls: sb_endpoints.as_deref().and_then(|endpoints| database::tls(endpoints, &tls_directory)),
             sb_endpoints,
             follows_members: ssl && switch("OVN_NODE_CERTIFICATES", &env)?,
             nb_connect_timeout: positive("--ovsdb-con-timeout", flags.ovsdb_con_timeout)?,
@@ -111,205 +140,33 @@ impl Settings {
             diagnostics_socket: env("WEIR_DIAGNOSTICS_SOCKET")
                 .unwrap_or_else(|| flags.diagnostics_socket.clone())
                 .into(),
+            webhook: webhook(flags, &env)?,
+            external_vpcs: flags.enable_external_vpc,
         })
     }
 }
 
-fn core_config(flags: &Values, namespace: &str) -> Result<Config, SettingError> {
-    let default = DualCidr::parse("--default-cidr", &flags.default_cidr)?;
-    let join = DualCidr::parse("--node-switch-cidr", &flags.node_switch_cidr)?;
-    let service = DualCidr::parse("--service-cluster-ip-range", &flags.service_cluster_ip_range)?;
-    let named = [
-        ("--default-cidr", &default),
-        ("--node-switch-cidr", &join),
-        ("--service-cluster-ip-range", &service),
-    ];
-    for (name, cidr) in [("--default-cidr", &default), ("--node-switch-cidr", &join)] {
-        let nets = crds::net::parse_dual_cidrs(&cidr.to_string()).unwrap_or_default();
-        if let Some(why) = nets.iter().find_map(crds::protected::unusable) {
-            return Err(invalid(name, why, "choose another range"));
-        }
-    }
-    for (index, (name, cidr)) in named.iter().enumerate() {
-        for (other_name, other) in named.iter().skip(index + 1) {
-            if cidr.overlaps(other) {
-                let remedy =
-                    "choose ranges that do not overlap (the Service range must match the API server's)";
-                return Err(invalid(name, format!("{cidr} overlaps {other_name}={other}"), remedy));
-            }
-        }
-    }
-    if default.families() != join.families() {
-        let problem = format!("{join} does not match the IP families of --default-cidr={default}");
-        return Err(invalid("--node-switch-cidr", problem, "specify one CIDR per IP family in both flags"));
-    }
-    let network_type = flags.network_type.as_str();
-    match network_type {
-        "geneve" | "vxlan" | "stt" | "vlan" => {}
+fn webhook(flags: &Values, env: &impl Fn(&str) -> Option<String>) -> Result<Option<Webhook>, SettingError> {
+    let via_service = match &*or_variable(&flags.webhook_route, "WEIR_WEBHOOK_ROUTE", env).to_lowercase() {
+        "" | "direct" => false,
+        "service" => true,
         other => {
-            return Err(invalid(
-                "--network-type",
-                format!("`{other}` is unknown"),
-                "use geneve, vxlan, stt or vlan",
-            ));
+            return Err(invalid("--webhook-route", format!("`{other}` is unknown"), "use direct or service"));
         }
-    }
-    let pod_nic_type = flags.pod_nic_type.as_str();
-    // Kubespray writes `veth_pair`.
-    if !matches!(pod_nic_type, "veth-pair" | "veth_pair" | "internal-port") {
-        let problem = format!("`{pod_nic_type}` is not supported");
-        return Err(invalid("--pod-nic-type", problem, "use veth-pair or internal-port"));
-    }
-    let mut names = vec![
-        ("--default-ls", &flags.default_ls),
-        ("--node-switch", &flags.node_switch),
-        ("--cluster-router", &flags.cluster_router),
-    ];
-    if network_type == "vlan" {
-        names.push(("--default-provider-name", &flags.default_provider_name));
-        names.push(("--default-vlan-name", &flags.default_vlan_name));
-    }
-    for (flag, value) in names {
-        let valid =
-            !value.is_empty() && value.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-' | '.'));
-        if !valid {
-            let problem = format!("`{value}` is not a valid object name");
-            return Err(invalid(flag, problem, "use lower-case letters, digits, `-` and `.`"));
-        }
-    }
-    if flags.default_ls == flags.node_switch {
-        let remedy = "use a different name for the join subnet (default: join)";
-        return Err(invalid("--node-switch", "is the same as --default-ls", remedy));
-    }
-    excludes("--default-exclude-ips", &flags.default_exclude_ips)?;
-    for part in flags.node_local_dns_ip.split(',').filter(|part| !part.is_empty()) {
-        if part.trim().parse::<IpAddr>().is_err() {
-            let problem = format!("`{part}` is not an IP address");
-            return Err(invalid("--node-local-dns-ip", problem, "specify IP addresses separated by commas"));
-        }
-    }
-    if !flags.skip_conntrack_dst_cidrs.trim().is_empty() {
-        return Err(invalid("--skip-conntrack-dst-cidrs", "OVN ignores it".to_owned(), "remove the flag"));
-    }
-    if flags.cert_manager_ipsec_cert {
-        let remedy = "remove the flag, and put your CA into the Secret ovn-ipsec-ca";
-        return Err(invalid(
-            "--cert-manager-ipsec-cert",
-            "ovn-central signs the certificates".to_owned(),
-            remedy,
-        ));
-    }
-    let backoff = flags.northd_backoff_interval_ms;
-    let northd_backoff_ms = u32::try_from(backoff).ok().filter(|ms| *ms <= 10_000).ok_or_else(|| {
-        invalid(
-            "--northd-backoff-interval-ms",
-            format!("{backoff} ms is too long"),
-            "use 0 to 10000 (default: 100)",
-        )
-    })?;
-    let enforcement = flags.np_enforcement.as_str();
-    if !matches!(enforcement, "standard" | "lax") {
-        return Err(invalid(
-            "--np-enforcement",
-            format!("`{enforcement}` is unknown"),
-            "use standard or lax",
-        ));
-    }
-    let bfd = |flag: &str, value: u64, max: u32| {
-        u32::try_from(value)
-            .ok()
-            .filter(|value| (1..=max).contains(value))
-            .ok_or_else(|| invalid(flag, format!("{value} is out of range"), format!("use 1 to {max}")))
     };
-    Ok(Config {
-        cluster_router: flags.cluster_router.as_str().into(),
-        node_switch: flags.node_switch.as_str().into(),
-        node_switch_cidr: join.to_string().into(),
-        node_switch_gateway: gateway("--node-switch-gateway", &flags.node_switch_gateway, &join)?.into(),
-        default_ls: flags.default_ls.as_str().into(),
-        default_cidr: default.to_string().into(),
-        default_gateway: gateway("--default-gateway", &flags.default_gateway, &default)?.into(),
-        default_exclude_ips: flags.default_exclude_ips.as_str().into(),
-        default_gateway_check: flags.default_gateway_check,
-        external_gateway_switch: flags.external_gateway_switch.as_str().into(),
-        external_gateway_net: flags.external_gateway_net.as_str().into(),
-        external_gateway_vlan: vlan_id("--external-gateway-vlanid", flags.external_gateway_vlanid)?,
-        external_gateway_config_ns: flags.external_gateway_config_ns.as_str().into(),
-        enable_eip_snat: flags.enable_eip_snat,
-        namespace: namespace.into(),
-        image: flags.image.as_str().into(),
-        bfd_min_tx: bfd("--bfd-min-tx", flags.bfd_min_tx, 60_000)?,
-        bfd_min_rx: bfd("--bfd-min-rx", flags.bfd_min_rx, 60_000)?,
-        bfd_detect_mult: bfd("--detect-mult", flags.detect_mult, 255)?,
-        service_cluster_ip_range: service.to_string().into(),
-        network_type: flags.network_type.as_str().into(),
-        pod_nic_type: flags.pod_nic_type.replace('_', "-").into(),
-        enable_lb: flags.enable_lb,
-        cluster_load_balancers: [
-            [
-                &flags.cluster_tcp_loadbalancer,
-                &flags.cluster_udp_loadbalancer,
-                &flags.cluster_sctp_loadbalancer,
-            ],
-            [
-                &flags.cluster_tcp_session_loadbalancer,
-                &flags.cluster_udp_session_loadbalancer,
-                &flags.cluster_sctp_session_loadbalancer,
-            ],
-        ]
-        .map(|names| names.map(|name| name.as_str().into())),
-        lb_prefer_local: flags.enable_ovn_lb_prefer_local,
-        enable_np: flags.enable_np,
-        np_lax: enforcement == "lax",
-        underlay: default_underlay(flags)?,
-        enable_ecmp: flags.enable_ecmp,
-        keep_vm_ip: flags.keep_vm_ip,
-        ls_dnat_mod_dl_dst: flags.ls_dnat_mod_dl_dst,
-        ls_ct_skip_dst_lport_ips: flags.ls_ct_skip_dst_lport_ips,
-        node_local_dns_ip: flags.node_local_dns_ip.as_str().into(),
-        northd_backoff_ms,
-        seed: rand::random(),
-        version: format!("v{}", env!("CARGO_PKG_VERSION")).into(),
-    })
-}
 
-fn vlan_id(flag: &str, id: u64) -> Result<u16, SettingError> {
-    u16::try_from(id)
-        .ok()
-        .filter(|id| *id <= 4095)
-        .ok_or_else(|| invalid(flag, format!("{id} is not a VLAN ID"), "use 0 (untagged) to 4095"))
-}
+    let port = or_variable(&flags.webhook_port, "WEIR_WEBHOOK_PORT", env);
+    if port.is_empty() {
+        return Ok(None);
+    }
+    let port = port
+        .parse()
+        .map_err(|_| invalid("--webhook-port", format!("`{port}` is not a port"), "give a number"))?;
 
-fn default_underlay(flags: &Values) -> Result<DefaultUnderlay, SettingError> {
-    let provider = flags.default_provider_name.as_str().into();
-    if flags.network_type != "vlan" {
-        return Ok(DefaultUnderlay { provider, ..DefaultUnderlay::default() });
-    }
-    let (logical_gateway, u2o) = (flags.default_logical_gateway, flags.default_u2o_interconnection);
-    if logical_gateway && u2o {
-        return Err(invalid(
-            "--default-logical-gateway",
-            "conflicts with --default-u2o-interconnection",
-            "set only one of them",
-        ));
-    }
-    let interface = flags.default_interface_name.as_str();
-    if interface.is_empty() {
-        return Err(invalid(
-            "--network-type",
-            "vlan requires --default-interface-name",
-            "specify the nodes' NIC on the physical network",
-        ));
-    }
-    Ok(DefaultUnderlay {
-        provider,
-        interface: interface.into(),
-        exchange_link_name: flags.default_exchange_link_name,
-        vlan: flags.default_vlan_name.as_str().into(),
-        vlan_id: vlan_id("--default-vlan-id", flags.default_vlan_id)?,
-        logical_gateway,
-        u2o,
-    })
+    let ip = env("POD_IP").and_then(|ip| ip.parse().ok());
+    let ip =
+        ip.ok_or_else(|| invalid("POD_IP", "the webhook needs an address", "set it from status.podIP"))?;
+    Ok(Some(Webhook { ip, port, via_service }))
 }
 
 fn positive(flag: &str, value: Duration) -> Result<Duration, SettingError> {
@@ -356,12 +213,12 @@ fn timing(flags: &Values) -> Result<Timing, SettingError> {
 
 fn tls_config(flags: &Values, pod_name: &str) -> Result<Option<Arc<rustls::ServerConfig>>, SettingError> {
     let suites: Vec<String> = flags.tls_cipher_suites.split(',').map(str::to_owned).collect();
-    let terms = secure::Terms {
+    let terms = runtime::serve::Terms {
         min_version: &flags.tls_min_version,
         max_version: &flags.tls_max_version,
         cipher_suites: &suites,
     };
-    let wanted = flags.secure_serving.then(|| secure::server_config(terms, pod_name));
+    let wanted = flags.secure_serving.then(|| runtime::serve::server_config(terms, pod_name));
     wanted.transpose().map_err(|error| {
         let remedy = "fix the --tls-* flags, or remove them to use TLS 1.2 and 1.3 with default ciphers";
         invalid("--secure-serving", error.to_string(), remedy)
@@ -452,6 +309,40 @@ mod tests {
         let error = build(arguments, &[NB]).unwrap_err();
         assert_eq!(error.name, name, "{error}");
         assert!(!error.remedy.is_empty());
+    }
+
+    #[test]
+    fn a_switch_is_read_as_the_daemon_reads_it() {
+        let flows = |value| build(&[], &[NB, ("WEIR_FLOWS", value)]).ok().map(|settings| settings.core.flows);
+        assert_eq!(
+            ["1", "True", "0", "", "on"].map(flows),
+            [Some(true), Some(true), Some(false), Some(false), None]
+        );
+    }
+
+    #[test]
+    fn a_flag_wins_over_its_variable() {
+        let env = [
+            NB,
+            ("WEIR_FLOWS", "true"),
+            ("OVERLAY_MTU", "1400"),
+            ("WEIR_WEBHOOK_PORT", "1"),
+            ("POD_IP", "::1"),
+        ];
+        let read = |arguments: &[&str]| {
+            let settings = build(arguments, &env).ok()?;
+            Some((settings.core.flows, settings.core.mtu?, settings.webhook?.port))
+        };
+
+        assert_eq!(read(&[]), Some((true, 1400, 1)));
+        let flags = [
+            "--enable-flow-records=false",
+            "--overlay-mtu=1300",
+            "--webhook-port=2",
+            "--webhook-ordering=Any",
+        ];
+        assert_eq!(read(&flags), Some((false, 1300, 2)));
+        assert_eq!(read(&["--webhook-route=tunnel"]), None);
     }
 
     #[test]

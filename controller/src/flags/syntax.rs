@@ -6,7 +6,7 @@ pub(crate) use crds::spelling::boolean as parse_bool;
 
 /// How a value is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Type {
+pub(crate) enum Type {
     /// Anything Go's `ParseBool` accepts; a bare `--flag` is `true`.
     Bool,
     /// Any text.

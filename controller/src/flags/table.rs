@@ -1,13 +1,13 @@
 //! The flag table, with Kube-OVN's names and defaults. [`super::command`] builds the command line and
 //! `--help` from it.
 
-pub use super::syntax::Type;
+pub(crate) use super::syntax::Type;
 use super::syntax::{Bool, Minutes, Number, Seconds, Syntax, Text};
 use Effect::{Active, Klog, None as Inert};
 
 /// What a flag does in this version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub(crate) enum Effect {
     /// Implemented.
     Active,
     /// Accepted without effect. Holds the non-default values that need no warning, and the advice to log for
@@ -19,13 +19,13 @@ pub enum Effect {
 
 /// One flag.
 #[derive(Clone, Copy, Debug)]
-pub struct Flag {
+pub(crate) struct Flag {
     /// Name without dashes.
     pub name: &'static str,
     /// The default, which is Kube-OVN's unless the help text says otherwise.
     pub default: &'static str,
     /// How its value is parsed.
-    pub ty: Type,
+    pub(crate) ty: Type,
     /// Heading in `--help`.
     pub group: &'static str,
     /// What it does.
@@ -39,7 +39,7 @@ pub struct Flag {
 macro_rules! flags {
     ($($field:ident: $syntax:ident = ($group:expr, $name:tt, $default:tt, $effect:expr, $help:tt),)*) => {
         /// Every flag, grouped as in `--help`.
-        pub const FLAGS: &[Flag] = &[$(
+        pub(crate) const FLAGS: &[Flag] = &[$(
             Flag { name: $name, default: $default, ty: $syntax::TYPE, group: $group, effect: $effect, help: $help }
         ),*];
 
@@ -264,9 +264,4 @@ flags! {
     skip_log_headers: Bool = (LOG, "skip_log_headers", "false", Klog, "klog: omit log file headers"),
     add_dir_header: Bool = (LOG, "add_dir_header", "false", Klog, "klog: include the directory in line headers"),
     vmodule: Text = (LOG, "vmodule", "", Klog, "klog: verbosity per module; use env WEIR_LOG"),
-}
-
-/// Looks up a flag by name.
-pub fn find(name: &str) -> Option<&'static Flag> {
-    FLAGS.iter().find(|flag| flag.name == name)
 }

@@ -75,8 +75,7 @@ mod tests {
     fn a_large_namespace_loses_its_oldest_flows() {
         let mut answer = Answer::new(1 << 20, Format::Plain);
         for port in 0..2000 {
-            let mut flow = Flow::default();
-            flow.port = port;
+            let mut flow = Flow { port, ..Flow::default() };
             flow.destination.namespace = if port == 0 { "quiet" } else { "busy" }.into();
             flow.destination.labels.insert("key".into(), "x".repeat(2000));
             answer.push(flow).unwrap();

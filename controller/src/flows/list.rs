@@ -10,7 +10,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use controller_core::pipeline::Core;
 use crds::flows::{EGRESS_BIT, Flow, MAX_NODE_BYTES, OPEN_POINT, Query, Record, Rule};
-use secure::{Slot, Slots};
+use runtime::serve::{Slot, Slots};
 
 use super::answer::Answer;
 use super::format::Format;

@@ -27,7 +27,6 @@ use std::time::Duration;
 use anyhow::Context;
 use axum::routing::get;
 use axum::{Json, Router};
-use controller_core::model::config::Config;
 use crds::flows::API;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -47,12 +46,12 @@ const ROTATION_CHECK: Duration = Duration::from_secs(10);
 
 /// Starts sampling and the API, or removes what is left of the former.
 pub(crate) fn start(
-    config: &Config,
     settings: &Settings,
     api: &Api,
     (authority, questions): (LeaderGuard, Questions),
     stop: &CancellationToken,
 ) -> Result<(), String> {
+    let config = &settings.core;
     let rules = config.flows.then(Rules::default);
     let sampling = samples::run(
         samples::options(settings, config.flows)?,
@@ -89,7 +88,7 @@ async fn front_proxy(api: &Api) -> anyhow::Result<(String, Vec<String>)> {
 /// Serves until the API server's certificates change.
 async fn serve(api: &Api, server: Arc<Server>) -> anyhow::Result<()> {
     let trusted = front_proxy(api).await?;
-    let tls = secure::front_proxy_config(&trusted.0, trusted.1.clone())?;
+    let tls = runtime::serve::front_proxy_config(&trusted.0, trusted.1.clone())?;
     let rotated = async {
         while !front_proxy(api).await.is_ok_and(|current| current != trusted) {
             tokio::time::sleep(ROTATION_CHECK).await;
@@ -108,7 +107,7 @@ async fn serve(api: &Api, server: Arc<Server>) -> anyhow::Result<()> {
     let stop = CancellationToken::new();
     let _close_connections = stop.clone().drop_guard();
     tokio::select! {
-        result = secure::serve(listener, tls, routes.with_state(server), Router::new(), stop) => Ok(result?),
+        result = runtime::serve::serve(listener, tls, routes.with_state(server), Router::new(), stop) => Ok(result?),
         () = rotated => Ok(()),
     }
 }

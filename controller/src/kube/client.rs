@@ -25,13 +25,13 @@ use tokio::time::Instant;
 use crate::telemetry::metrics::Metrics;
 
 /// Idle time before TCP keepalive probes start.
-pub const KEEPALIVE_IDLE: Duration = Duration::from_secs(2);
+pub(crate) const KEEPALIVE_IDLE: Duration = Duration::from_secs(2);
 /// Interval between keepalive probes.
-pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// `TCP_USER_TIMEOUT`: how long data may remain unacknowledged.
-pub const USER_TIMEOUT: Duration = Duration::from_secs(4);
+pub(crate) const USER_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long connecting may take.
-pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Identifies the controller in the API server's audit log.
 const USER_AGENT: &str = concat!("kube-ovn-controller/", env!("CARGO_PKG_VERSION"), " (weir)");
 /// How long an unused connection is kept.
@@ -41,7 +41,7 @@ const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
 
 /// Why a request failed.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-pub enum ApiError {
+pub(crate) enum ApiError {
     /// The API server returned an error.
     #[error("{code} {reason}: {message}")]
     Status {
@@ -67,7 +67,7 @@ pub enum ApiError {
 
 impl ApiError {
     /// The HTTP status, if the API server responded.
-    pub fn code(&self) -> Option<u16> {
+    pub(crate) fn code(&self) -> Option<u16> {
         match self {
             Self::Status { code, .. } => Some(*code),
             _ => None,
@@ -75,22 +75,22 @@ impl ApiError {
     }
 
     /// The object or its kind does not exist.
-    pub fn is_not_found(&self) -> bool {
+    pub(crate) fn is_not_found(&self) -> bool {
         self.code() == Some(404)
     }
 
     /// A concurrent write came first.
-    pub fn is_conflict(&self) -> bool {
+    pub(crate) fn is_conflict(&self) -> bool {
         self.code() == Some(409)
     }
 
     /// The resource version is too old: list again.
-    pub fn is_expired(&self) -> bool {
+    pub(crate) fn is_expired(&self) -> bool {
         self.code() == Some(410)
     }
 
     /// Builds an error from the status code and body of a failed response.
-    pub fn from_answer(code: u16, body: &[u8]) -> Self {
+    pub(crate) fn from_answer(code: u16, body: &[u8]) -> Self {
         #[derive(Default, Deserialize)]
         #[serde(default)]
         struct Status {
@@ -146,7 +146,7 @@ impl Api {
 
     /// Records request latency in `metrics`, which may be set later.
     #[must_use]
-    pub fn observed(self, metrics: Arc<OnceLock<Arc<Metrics>>>) -> Self {
+    pub(crate) fn observed(self, metrics: Arc<OnceLock<Arc<Metrics>>>) -> Self {
         Self { metrics, ..self }
     }
 
@@ -179,7 +179,7 @@ impl Api {
     ///
     /// # Errors
     /// See [`ApiError`].
-    pub async fn get(&self, path: &str, timeout: Duration) -> Result<Vec<u8>, ApiError> {
+    pub(crate) async fn get(&self, path: &str, timeout: Duration) -> Result<Vec<u8>, ApiError> {
         self.call("GET", path, None, timeout).await
     }
 
@@ -210,7 +210,7 @@ impl Api {
     ///
     /// # Errors
     /// See [`ApiError`].
-    pub async fn create(
+    pub(crate) async fn create(
         &self,
         path: &str,
         body: &serde_json::Value,
@@ -223,7 +223,7 @@ impl Api {
     ///
     /// # Errors
     /// See [`ApiError`].
-    pub async fn merge_patch(
+    pub(crate) async fn merge_patch(
         &self,
         path: &str,
         body: &serde_json::Value,
@@ -236,7 +236,7 @@ impl Api {
     ///
     /// # Errors
     /// See [`ApiError`].
-    pub async fn apply(
+    pub(crate) async fn apply(
         &self,
         path: &str,
         body: &serde_json::Value,
@@ -250,7 +250,7 @@ impl Api {
     ///
     /// # Errors
     /// See [`ApiError`].
-    pub async fn delete(
+    pub(crate) async fn delete(
         &self,
         path: &str,
         options: &serde_json::Value,
@@ -263,7 +263,7 @@ impl Api {
     ///
     /// # Errors
     /// See [`ApiError`].
-    pub async fn stream(&self, path: &str, timeout: Duration) -> Result<Body, ApiError> {
+    pub(crate) async fn stream(&self, path: &str, timeout: Duration) -> Result<Body, ApiError> {
         let response = tokio::time::timeout(timeout, self.send("GET", path, None))
             .await
             .map_err(|_| ApiError::Timeout(timeout))??;
@@ -363,7 +363,7 @@ pub fn chain(error: &(dyn std::error::Error + 'static)) -> String {
 ///
 /// # Errors
 /// If the file or the service account cannot be read.
-pub async fn load_config(kubeconfig: Option<&std::path::Path>) -> Result<kube::Config, String> {
+pub(crate) async fn load_config(kubeconfig: Option<&std::path::Path>) -> Result<kube::Config, String> {
     match kubeconfig {
         Some(path) => {
             let file = kube::config::Kubeconfig::read_from(path).map_err(|error| {

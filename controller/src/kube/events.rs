@@ -15,7 +15,7 @@ use tracing::debug;
 use crate::kube::client::{Api, ApiError};
 use crate::kube::leader_election::LeaderGuard;
 use crate::telemetry::metrics::Metrics;
-use controller_core::model::facts::EventFact;
+use controller_core::model::compiled::EventFact;
 use controller_core::model::resource::Resource;
 
 /// The event source, as in Kube-OVN.
@@ -35,14 +35,14 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Queues events for sending. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Recorder {
+pub(crate) struct Recorder {
     queue: fair::Sender<EventFact>,
     metrics: Arc<Metrics>,
 }
 
 impl Recorder {
     /// Starts the task that sends events. `instance` is this pod's name.
-    pub fn start(api: Api, guard: LeaderGuard, metrics: Arc<Metrics>, instance: String) -> Self {
+    pub(crate) fn start(api: Api, guard: LeaderGuard, metrics: Arc<Metrics>, instance: String) -> Self {
         let (queue, mut waiting) = fair::channel::<EventFact>(QUEUE);
         let counted = metrics.clone();
         tokio::spawn(async move {
@@ -68,7 +68,7 @@ impl Recorder {
     }
 
     /// Queues an event. When the queue is full, the namespace with the most events loses one.
-    pub fn record(&self, mut fact: EventFact) {
+    pub(crate) fn record(&self, mut fact: EventFact) {
         // A message may quote a whole annotation, and thousands of them stay in memory.
         fact.message = shortened(&fact.message).into();
         if self.queue.send(fact.object.namespace.to_string(), fact).is_some() {
@@ -182,8 +182,7 @@ fn new_event(fact: &EventFact, time: &str, instance: &str) -> (String, Value) {
     let object = &fact.object;
     // By convention, events about cluster-scoped objects go in `default`.
     let namespace = if object.namespace.is_empty() { "default" } else { &object.namespace };
-    let (api_version, kind) =
-        Resource::of(object.kind).map_or(("v1", "Object"), |resource| (resource.api_version, resource.name));
+    let Resource { api_version, name: kind, .. } = Resource::of(object.kind);
     let body = json!({
         "apiVersion": "v1",
         "kind": "Event",
@@ -214,7 +213,7 @@ fn new_event(fact: &EventFact, time: &str, instance: &str) -> (String, Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use controller_core::model::facts::{Gate, Kind, ObjectRef};
+    use controller_core::model::compiled::{Gate, Kind, ObjectRef};
 
     fn fact(name: &str, warning: bool, message: &str) -> EventFact {
         EventFact {

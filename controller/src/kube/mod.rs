@@ -5,4 +5,4 @@ pub mod events;
 pub mod leader_election;
 pub(crate) mod toleration;
 pub mod watch;
-pub mod writer;
+pub(crate) mod writer;

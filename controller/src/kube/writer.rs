@@ -12,7 +12,7 @@ use tokio_util::task::TaskTracker;
 use super::client::{Api, ApiError};
 use crate::kube::leader_election::LeaderGuard;
 use crate::telemetry::metrics::Metrics;
-use controller_core::model::facts::ObjectRef;
+use controller_core::model::compiled::ObjectRef;
 use controller_core::model::io::{KubeError, KubeWrite};
 use controller_core::model::resource::Resource;
 
@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Executes each write in its own task.
 #[derive(Clone)]
-pub struct Writer {
+pub(crate) struct Writer {
     api: Api,
     guard: LeaderGuard,
     metrics: Arc<Metrics>,
@@ -37,7 +37,7 @@ pub struct Writer {
 impl Writer {
     /// Creates a writer that sends results to `replies`. The channel is unbounded because the core limits its
     /// outstanding writes.
-    pub fn new(
+    pub(crate) fn new(
         api: Api,
         guard: LeaderGuard,
         metrics: Arc<Metrics>,
@@ -56,7 +56,7 @@ impl Writer {
     }
 
     /// Starts a write. Its result carries `id`.
-    pub fn submit(&self, id: u64, write: KubeWrite) {
+    pub(crate) fn submit(&self, id: u64, write: KubeWrite) {
         let this = self.clone();
         self.tasks.spawn(async move {
             let result = tokio::select! {
@@ -80,7 +80,7 @@ impl Writer {
     }
 
     /// Waits up to `grace` for pending writes, then drops the rest.
-    pub async fn finish(&self, grace: Duration) {
+    pub(crate) async fn finish(&self, grace: Duration) {
         self.tasks.close();
         if tokio::time::timeout(grace, self.tasks.wait()).await.is_err() {
             self.abort();
@@ -93,7 +93,7 @@ impl Writer {
     }
 
     /// Drops all pending writes.
-    pub fn abort(&self) {
+    pub(crate) fn abort(&self) {
         self.tasks.close();
         self.stop.cancel();
     }
@@ -103,11 +103,10 @@ impl Writer {
 ///
 /// # Errors
 /// Mapped by [`map_error`].
-pub async fn send(api: &Api, write: &KubeWrite) -> Result<(), KubeError> {
-    let unknown = |object: &ObjectRef| KubeError::Invalid(format!("no resource for {object}"));
+pub(crate) async fn send(api: &Api, write: &KubeWrite) -> Result<(), KubeError> {
     let result = match write {
         KubeWrite::Patch { object, uid, status, patch } => {
-            let resource = Resource::of(object.kind).ok_or_else(|| unknown(object))?;
+            let resource = Resource::of(object.kind);
             let subresource = if *status && resource.status_subresource { "/status" } else { "" };
             let path = |resource: Resource| resource.object(object) + subresource;
             let patch = guarded(patch, uid);
@@ -119,16 +118,16 @@ pub async fn send(api: &Api, write: &KubeWrite) -> Result<(), KubeError> {
             }
         }
         KubeWrite::Create { object, body } => {
-            let resource = Resource::of(object.kind).ok_or_else(|| unknown(object))?;
+            let resource = Resource::of(object.kind);
             api.create(&resource.parent(&object.namespace), &complete(&resource, object, body), TIMEOUT).await
         }
         KubeWrite::Apply { object, uid, body } => {
-            let resource = Resource::of(object.kind).ok_or_else(|| unknown(object))?;
+            let resource = Resource::of(object.kind);
             let body = uid.as_ref().map_or_else(|| body.clone(), |uid| guarded(body, uid));
             api.apply(&resource.object(object), &complete(&resource, object, &body), TIMEOUT).await
         }
         KubeWrite::Delete { object, uid } => {
-            let resource = Resource::of(object.kind).ok_or_else(|| unknown(object))?;
+            let resource = Resource::of(object.kind);
             let options = json!({
                 "apiVersion": "v1", "kind": "DeleteOptions",
                 "preconditions": { "uid": &**uid },
@@ -173,7 +172,7 @@ fn complete(resource: &Resource, object: &ObjectRef, body: &Value) -> Value {
 ///
 /// A UID mismatch is *Invalid* for a patch, since the field is immutable, and a *Conflict* for a delete. Both
 /// mean that the original object is gone.
-pub fn map_error(write: &KubeWrite, error: ApiError) -> KubeError {
+pub(crate) fn map_error(write: &KubeWrite, error: ApiError) -> KubeError {
     let ApiError::Status { code, reason, message, fields } = &error else {
         return KubeError::Retry(error.to_string());
     };
@@ -197,7 +196,7 @@ pub fn map_error(write: &KubeWrite, error: ApiError) -> KubeError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use controller_core::model::facts::Kind;
+    use controller_core::model::compiled::Kind;
     use rstest::rstest;
 
     fn pod() -> ObjectRef {
@@ -285,7 +284,7 @@ mod tests {
 
     #[test]
     fn created_objects_are_complete() {
-        let resource = Resource::of(Kind::Ip).unwrap();
+        let resource = Resource::of(Kind::Ip);
         let body =
             complete(&resource, &ObjectRef::cluster(Kind::Ip, "b.a"), &json!({"spec": {"ipAddress": "x"}}));
         assert_eq!(

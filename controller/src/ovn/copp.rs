@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller_core::compile::meters::{PREFIX, SHARED_PREFIX, SHARED_SETS, copp_meters, copp_name};
-use controller_core::model::facts::Table;
+use controller_core::model::compiled::Table;
 use ovsdb::{Operation, Options, Replica, Row, RowChange, Uuid, Value};
 
 use super::reconcile::{self, Reconciler};

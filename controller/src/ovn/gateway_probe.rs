@@ -28,7 +28,7 @@ use tracing::{info, warn};
 use crate::kube::leader_election::LeaderGuard;
 use crate::telemetry::metrics::{Nodes, Shared};
 use controller_core::model::io::UnreachableNodes;
-use controller_core::model::objects::Subnet;
+use controller_core::model::watched::Subnet;
 use patience::{Delays, PATIENT_MISSES, Patience, SLOW};
 
 /// The daemon's health and metrics port, which must be reachable anyway.
@@ -222,7 +222,7 @@ async fn probe(targets: &Targets) -> Round {
 }
 
 /// Probes until `stop`. `join` is the name of the join subnet.
-pub async fn run(
+pub(crate) async fn run(
     shared: Shared,
     guard: LeaderGuard,
     join: Arc<str>,
@@ -267,7 +267,7 @@ pub async fn run(
 mod tests {
     use super::*;
     use crate::telemetry::metrics::NodeChassis;
-    use controller_core::model::objects::Meta;
+    use controller_core::model::watched::Meta;
 
     fn round(records: &mut Records, answers: &[(&str, Reply)], router: bool) -> Option<Vec<String>> {
         let answers = answers.iter().map(|(name, answer)| (Arc::from(*name), *answer)).collect();

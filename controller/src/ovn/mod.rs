@@ -3,7 +3,7 @@
 pub mod chassis;
 pub(crate) mod copp;
 pub(crate) mod external_vpcs;
-pub mod gateway_probe;
+pub(crate) mod gateway_probe;
 pub mod northbound;
 pub(crate) mod plain;
 mod reconcile;

@@ -13,7 +13,7 @@ use controller_core::model::io::Input;
 use controller_core::model::monitored_tables;
 
 /// Database name.
-pub const DATABASE: &str = "OVN_Northbound";
+pub(crate) const DATABASE: &str = "OVN_Northbound";
 
 /// Session options from the settings.
 ///
@@ -32,13 +32,13 @@ pub fn options(settings: &Settings) -> Result<Options, String> {
 
 /// Turns events into inputs.
 #[derive(Default)]
-pub struct Translator {
+pub(crate) struct Translator {
     schema: Option<Arc<Schema>>,
 }
 
 impl Translator {
     /// The input for an event, if any.
-    pub fn input(&mut self, event: Event, shared: &Shared) -> Option<Input> {
+    pub(crate) fn input(&mut self, event: Event, shared: &Shared) -> Option<Input> {
         match event {
             Event::Connected { endpoint, schema, missing } => {
                 info!(%endpoint, schema = %schema.version, "database connected");
@@ -63,7 +63,6 @@ impl Translator {
                 None
             }
             // Leadership is fenced by a row, because OVSDB locks are per server.
-            Event::Lock { .. } => None,
             Event::Replaced { replica, changes } => {
                 let schema = self.schema.clone()?;
                 info!(rows = changes.len(), "database loaded");

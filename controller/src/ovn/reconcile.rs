@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller_core::commit::{EPOCH_KEY, fence};
+use controller_core::{EPOCH_KEY, fence};
 use ovsdb::{Event, Operation, Options, Replica, RowChange, Session};
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;

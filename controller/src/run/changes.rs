@@ -7,14 +7,13 @@ use serde_json::{Value, json};
 use tokio::sync::broadcast;
 
 use controller_core::model::io::{Input, KubeWrite, Output};
-use controller_core::model::update::Update;
 
 /// Changes buffered for a slow subscriber.
 const KEPT: usize = 4_096;
 
 /// The feed. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Changes {
+pub(crate) struct Changes {
     feed: broadcast::Sender<Arc<Value>>,
     seq: Arc<AtomicU64>,
 }
@@ -27,7 +26,7 @@ impl Default for Changes {
 
 impl Changes {
     /// A new subscription.
-    pub fn subscribe(&self) -> broadcast::Receiver<Arc<Value>> {
+    pub(super) fn subscribe(&self) -> broadcast::Receiver<Arc<Value>> {
         self.feed.subscribe()
     }
 
@@ -44,40 +43,27 @@ impl Changes {
     }
 
     /// Publishes an input of the core.
-    pub fn input(&self, unix_ms: i64, input: &Input) {
+    pub(super) fn input(&self, unix_ms: i64, input: &Input) {
         self.publish(unix_ms, || input_json(input));
     }
 
-    /// Publishes what a watch delivered.
-    pub(super) fn update(&self, unix_ms: i64, update: &Update) {
-        self.publish(unix_ms, || update_json(update));
-    }
-
     /// Publishes an output of the core.
-    pub fn output(&self, unix_ms: i64, output: &Output) {
+    pub(super) fn output(&self, unix_ms: i64, output: &Output) {
         self.publish(unix_ms, || output_json(output));
     }
 }
 
-fn update_json(update: &Update) -> Option<Value> {
-    Some(match update {
-        Update::Applied(object) => json!({
+fn input_json(input: &Input) -> Option<Value> {
+    Some(match input {
+        Input::Applied(object) => json!({
             "change": "applied",
             "object": object.reference().to_string(),
             "version": &*object.meta().resource_version,
         }),
-        Update::Listed(kind, objects) => {
+        Input::Listed(kind, objects) => {
             json!({ "change": "listed", "kind": kind.plural(), "objects": objects.len() })
         }
-        Update::Unreadable(kind) => return input_json(&Input::unreadable(*kind)),
-        Update::Input(input) => return input_json(input),
-        _ => return None,
-    })
-}
-
-fn input_json(input: &Input) -> Option<Value> {
-    Some(match input {
-        Input::Applied(_) | Input::Listed(..) => return update_json(&input.clone().into()),
+        Input::Unreadable(kind) => json!({ "change": "unreadable", "kind": kind.plural() }),
         Input::Deleted(object) => json!({ "change": "deleted", "object": object.to_string() }),
         Input::NbLoaded { changes, .. } => json!({ "change": "database loaded", "rows": changes.len() }),
         Input::NbChanged { changes, .. } => json!({

@@ -5,8 +5,9 @@
 //! coalescing while a transaction is in flight. Each source's order is preserved; between sources, only
 //! leadership changes have priority.
 
-pub mod changes;
-pub mod process;
+mod changes;
+mod diagnostics;
+mod process;
 #[cfg(test)]
 mod tests;
 
@@ -15,26 +16,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ovsdb::{EventStream, Session};
-use serde_json::{Value, json};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 use crate::kube::events::{Held, Recorder};
 use crate::kube::leader_election::{Change, LeaderGuard};
-use crate::kube::watch::Received;
 use crate::kube::watch::{Delivery, Refresher};
 use crate::kube::writer::Writer;
 use crate::ovn::northbound::Translator;
 use crate::questions::Question;
 use crate::telemetry::metrics::{Metrics, Shared, Snapshot};
 use changes::Changes;
-use controller_core::model::facts::ObjectRef;
 use controller_core::model::io::{Input, KubeError, Output};
-use controller_core::model::objects::Object;
-use controller_core::model::update::Update;
 use controller_core::pipeline::Core;
+pub use process::run;
 
 /// Maximum duration of a batch, so that diagnostics and the heartbeat run under any load.
 const BATCH: Duration = Duration::from_millis(50);
@@ -45,78 +42,47 @@ const PUBLISH: Duration = Duration::from_millis(200);
 /// How long shutdown waits for in-flight work.
 const DRAIN: Duration = Duration::from_secs(3);
 
-/// A diagnostics request.
-#[derive(Debug)]
-pub enum Query {
-    /// The core's state.
-    Status(oneshot::Sender<Value>),
-    /// The core's counters.
-    Counters(oneshot::Sender<Value>),
-    /// Pending database changes.
-    Plan(oneshot::Sender<Value>),
-    /// Compares incremental state with a full recompute.
-    Verify(oneshot::Sender<Value>),
-    /// The facts of an object.
-    Explain(ObjectRef, oneshot::Sender<Value>),
-    /// What applying these objects would do.
-    Preview(Vec<Object>, oneshot::Sender<Value>),
-}
-
 /// Why the loop ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Exit {
+enum Exit {
     /// Shutdown was requested and in-flight work is finished.
     Stopped,
-    /// Leadership is lost, with the reason.
-    Deposed(&'static str),
-    /// The database rejected the epoch token: another leader is writing.
-    Fenced,
     /// An input source ended unexpectedly.
     Broken(&'static str),
 }
 
 /// Where inputs come from.
-pub struct Sources {
+struct Sources {
     /// Watches.
-    pub watches: mpsc::Receiver<Delivery>,
+    watches: mpsc::Receiver<Delivery>,
     /// The database.
-    pub database: EventStream,
-    /// Leadership.
-    pub leadership: mpsc::Receiver<Change>,
-    /// Results of Kubernetes writes.
-    pub replies: mpsc::UnboundedReceiver<(u64, Result<(), KubeError>)>,
-    /// Unreachable gateway nodes.
-    pub silent: mpsc::Receiver<controller_core::model::io::UnreachableNodes>,
-    /// Diagnostics.
-    pub queries: mpsc::Receiver<Query>,
-}
-
-/// Like [`Sources`], for either form of what the watches deliver.
-struct Channels<D> {
-    watches: mpsc::Receiver<D>,
     database: EventStream,
+    /// Leadership.
     leadership: mpsc::Receiver<Change>,
+    /// Results of Kubernetes writes.
     replies: mpsc::UnboundedReceiver<(u64, Result<(), KubeError>)>,
+    /// Unreachable gateway nodes.
     silent: mpsc::Receiver<controller_core::model::io::UnreachableNodes>,
-    queries: mpsc::Receiver<Query>,
+    /// From the diagnostics, the admission webhook and the flows API.
+    questions: mpsc::Receiver<Question>,
 }
 
 /// Where outputs go.
-pub struct Sinks {
+struct Sinks {
     /// The database.
-    pub session: Session,
+    session: Session,
     /// Kubernetes writes.
-    pub writer: Writer,
+    writer: Writer,
     /// Kubernetes events.
-    pub recorder: Recorder,
+    recorder: Recorder,
     /// The permission to write.
-    pub authority: LeaderGuard,
+    authority: LeaderGuard,
     /// Triggers relists.
-    pub refresher: Refresher,
+    refresher: Refresher,
 }
 
 /// The task that owns the core.
-pub struct Engine {
+struct Engine {
     core: Core,
     sinks: Sinks,
     translator: Translator,
@@ -130,11 +96,8 @@ pub struct Engine {
     events: Held,
     elected: bool,
     lag: Duration,
-    exit: Option<Exit>,
-    /// The loop outlives a term.
-    stands_by: bool,
-    /// Of the admission webhook and the flows API.
-    questions: mpsc::Receiver<Question>,
+    /// Why the term ended, until the engine has stepped down.
+    term_ended: Option<&'static str>,
     published: Option<Instant>,
     /// An input was handled since the last snapshot.
     unpublished: bool,
@@ -142,7 +105,7 @@ pub struct Engine {
 
 impl Engine {
     /// An engine around a core.
-    pub fn new(core: Core, sinks: Sinks, shared: Shared, metrics: Arc<Metrics>, changes: Changes) -> Self {
+    fn new(core: Core, sinks: Sinks, shared: Shared, metrics: Arc<Metrics>, changes: Changes) -> Self {
         Self {
             core,
             sinks,
@@ -157,37 +120,18 @@ impl Engine {
             events: Held::default(),
             elected: false,
             lag: Duration::ZERO,
-            exit: None,
-            stands_by: false,
-            questions: mpsc::channel(1).1,
+            term_ended: None,
             published: None,
             unpublished: false,
         }
     }
 
-    /// Makes [`Self::run`] continue as a follower when leadership is lost.
-    pub(crate) fn standing_by(self) -> Self {
-        Self { stands_by: true, ..self }
-    }
-
-    pub(crate) fn answering(self, questions: mpsc::Receiver<Question>) -> Self {
-        Self { questions, ..self }
-    }
-
-    /// Runs until leadership is lost, the database fences this process, or `stop`. Nothing is written after
-    /// it returns.
-    pub async fn run(self, sources: Sources, stop: CancellationToken) -> Exit {
-        let Sources { watches, database, leadership, replies, silent, queries } = sources;
-        self.drive(Channels { watches, database, leadership, replies, silent, queries }, stop).await
-    }
-
-    async fn drive(mut self, mut sources: Channels<impl Into<Received>>, stop: CancellationToken) -> Exit {
+    /// Runs as leader or follower until `stop`. Nothing is written after it returns.
+    async fn run(mut self, mut sources: Sources, stop: CancellationToken) -> Exit {
         self.shared.set_loop_thread();
         let exit = loop {
-            match self.exit.take() {
-                Some(Exit::Deposed(_) | Exit::Fenced) if self.stands_by => self.step_down(),
-                Some(exit) => break exit,
-                None => {}
+            if let Some(reason) = self.term_ended.take() {
+                self.step_down(reason);
             }
             if self.publish_in().is_zero() {
                 self.publish();
@@ -213,10 +157,10 @@ impl Engine {
         exit
     }
 
-    fn step_down(&mut self) {
+    fn step_down(&mut self, reason: &str) {
         // The election and the database may both report the end of one term.
         if std::mem::take(&mut self.elected) {
-            warn!("no longer the leader; standing by");
+            warn!(reason, "no longer the leader; standing by");
             self.sinks.writer.clear();
             self.sinks.authority.resign();
             self.handle(Input::Deposed);
@@ -225,11 +169,7 @@ impl Engine {
     }
 
     /// Waits for one input, then handles all that are ready.
-    async fn step(
-        &mut self,
-        sources: &mut Channels<impl Into<Received>>,
-        stop: &CancellationToken,
-    ) -> Option<Exit> {
+    async fn step(&mut self, sources: &mut Sources, stop: &CancellationToken) -> Option<Exit> {
         let timer = match self.wake_at {
             Some(at) => Duration::from_millis(at.saturating_sub(self.now_ms())),
             None => HEARTBEAT,
@@ -248,16 +188,15 @@ impl Engine {
             },
             Some((id, result)) = sources.replies.recv() => self.reply(id, result),
             Some(silent) = sources.silent.recv() => self.handle(Input::Silent(silent)),
-            Some(query) = sources.queries.recv() => self.query(query),
             delivery = sources.watches.recv() => match delivery {
                 Some(delivery) => self.watched(delivery),
                 None => return Some(Exit::Broken("the watches ended")),
             },
-            Some(question) = self.questions.recv() => question(&self.core),
+            Some(question) = sources.questions.recv() => question(&self.core),
             () = tokio::time::sleep(timer) => {}
         }
         let began = Instant::now();
-        while self.exit.is_none() && began.elapsed() < BATCH && self.take_ready(sources) {}
+        while self.term_ended.is_none() && began.elapsed() < BATCH && self.take_ready(sources) {}
         self.tick();
         self.metrics.handled(began.elapsed());
         None
@@ -269,7 +208,7 @@ impl Engine {
     }
 
     /// Handles at most one ready input from each source. Returns `false` if there was none.
-    fn take_ready(&mut self, sources: &mut Channels<impl Into<Received>>) -> bool {
+    fn take_ready(&mut self, sources: &mut Sources) -> bool {
         let mut any = false;
         if let Ok(change) = sources.leadership.try_recv() {
             self.leadership(change);
@@ -287,7 +226,7 @@ impl Engine {
             self.watched(delivery);
             any = true;
         }
-        if let Ok(question) = self.questions.try_recv() {
+        if let Ok(question) = sources.questions.try_recv() {
             question(&self.core);
             any = true;
         }
@@ -295,14 +234,14 @@ impl Engine {
     }
 
     /// Stops reading watches and handles replies until nothing is in flight.
-    async fn drain(&mut self, sources: &mut Channels<impl Into<Received>>) {
+    async fn drain(&mut self, sources: &mut Sources) {
         info!(
             transactions = self.transactions.len(),
             writes = self.writes.len(),
             "stopping; waiting for in-flight work"
         );
         let deadline = Instant::now() + DRAIN;
-        while (!self.transactions.is_empty() || !self.writes.is_empty()) && self.exit.is_none() {
+        while (!self.transactions.is_empty() || !self.writes.is_empty()) && self.term_ended.is_none() {
             tokio::select! {
                 () = tokio::time::sleep_until(deadline) => break,
                 Some(change) = sources.leadership.recv() => self.leadership(change),
@@ -319,12 +258,10 @@ impl Engine {
         u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    fn watched(&mut self, delivery: impl Into<Received>) {
-        let Received { at, update } = delivery.into();
+    fn watched(&mut self, Delivery { at, input }: Delivery) {
         self.lag = at.elapsed();
-        self.shared.observe_update(&update);
-        self.changes.update(jiff::Timestamp::now().as_millisecond(), &update);
-        self.update(update);
+        self.shared.observe(&input);
+        self.handle(input);
     }
 
     fn database(&mut self, event: ovsdb::Event) {
@@ -350,64 +287,13 @@ impl Engine {
                 self.handle(Input::Elected { epoch });
                 self.publish();
             }
-            Change::Deposed(reason) => self.exit = Some(Exit::Deposed(reason)),
+            Change::Deposed(reason) => self.term_ended = Some(reason),
         }
     }
 
     fn reply(&mut self, id: u64, result: Result<(), KubeError>) {
         self.writes.remove(&id);
         self.handle(Input::KubeReply { id, result });
-    }
-
-    fn query(&mut self, query: Query) {
-        match query {
-            Query::Status(answer) => {
-                let checksums: Vec<Value> = self
-                    .core
-                    .checksums()
-                    .into_iter()
-                    .map(|(kind, (objects, checksum))| {
-                        json!({ "kind": kind.plural(), "objects": objects, "checksum": format!("{checksum:016x}") })
-                    })
-                    .collect();
-                let mut status = self.core.status();
-                if let Value::Object(fields) = &mut status {
-                    fields.insert("checksums".to_owned(), checksums.into());
-                    fields.insert("ready".to_owned(), self.core.ready().into());
-                    fields.insert("writing".to_owned(), self.core.leading().into());
-                }
-                let _ = answer.send(status);
-            }
-            Query::Counters(answer) => {
-                let _ = answer.send(serde_json::to_value(self.core.counters()).unwrap_or_default());
-            }
-            Query::Plan(answer) => {
-                let _ = answer.send(self.core.plan().into());
-            }
-            Query::Verify(answer) => {
-                let began = Instant::now();
-                let found = self.core.verify();
-                if found.total > 0 {
-                    error!(differences = found.total, first = ?found.first.first(), "verification failed");
-                }
-                let _ = answer.send(json!({
-                    "verified": self.core.ready(),
-                    "units": self.core.counters().units,
-                    "seconds": began.elapsed().as_secs_f64(),
-                    "differences": found.total,
-                    "first": found.first,
-                }));
-            }
-            Query::Preview(objects, answer) => {
-                let fork = self.core.fork();
-                tokio::task::spawn_blocking(move || {
-                    answer.send(json!(fork.map(|fork| fork.preview(objects))))
-                });
-            }
-            Query::Explain(object, answer) => {
-                let _ = answer.send(self.core.explain(&object));
-            }
-        }
     }
 
     /// Sends a tick if the core's timer has expired.
@@ -419,14 +305,11 @@ impl Engine {
     }
 
     fn handle(&mut self, input: Input) {
-        self.changes.input(jiff::Timestamp::now().as_millisecond(), &input);
-        self.update(input.into());
-    }
-
-    fn update(&mut self, update: Update) {
         self.unpublished = true;
         let unix_ms = jiff::Timestamp::now().as_millisecond();
-        let outputs = self.core.update(self.now_ms(), unix_s(), update);
+        self.changes.input(unix_ms, &input);
+
+        let outputs = self.core.handle(self.now_ms(), unix_s(), input);
         for output in outputs {
             self.changes.output(unix_ms, &output);
             self.execute(output);
@@ -445,7 +328,7 @@ impl Engine {
                 } else {
                     // A process that resumes after a pause must not write. The core would wait forever for
                     // this reply, even if the guard were renewed, so end the term.
-                    self.exit = Some(Exit::Deposed("leadership expired before a transaction"));
+                    self.term_ended = Some("leadership expired before a transaction");
                 }
             }
             Output::Kube { id, write } => {
@@ -458,7 +341,7 @@ impl Engine {
             Output::Fenced => {
                 error!("the database rejected the epoch token: another leader is writing");
                 self.sinks.authority.revoke();
-                self.exit = Some(Exit::Fenced);
+                self.term_ended = Some("another leader is writing");
             }
         }
     }

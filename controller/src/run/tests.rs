@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn config() -> controller_core::model::io::Config {
+fn config() -> controller_core::model::config::Config {
     let environment = [
         ("POD_NAME", "a"),
         ("POD_NAMESPACE", "kube-system"),
@@ -27,7 +27,7 @@ fn engine(authority: &LeaderGuard) -> (Engine, Sources) {
         authority: authority.clone(),
         refresher: Refresher::default(),
     };
-    let core = Core::new(config(), |_, _| controller_core::model::facts::Facts::default());
+    let core = Core::new(config());
     let engine = Engine::new(core, sinks, Shared::default(), metrics, Changes::default());
     let sources = Sources {
         watches: mpsc::channel(1).1,
@@ -35,26 +35,32 @@ fn engine(authority: &LeaderGuard) -> (Engine, Sources) {
         leadership: mpsc::channel(1).1,
         replies,
         silent: mpsc::channel(1).1,
-        queries: mpsc::channel(1).1,
+        questions: mpsc::channel(1).1,
     };
     (engine, sources)
 }
 
-/// The core would wait forever for the reply to an unsent transaction, so the process must exit even if the
+/// The core would wait forever for the reply to an unsent transaction, so the term must end even if the
 /// guard is renewed.
 #[tokio::test]
-async fn a_transaction_without_permission_ends_the_process() {
+async fn a_transaction_without_permission_ends_the_term() {
     let authority = LeaderGuard::default();
-    let (mut engine, sources) = engine(&authority);
+    let (mut engine, _sources) = engine(&authority);
     let transact = |tag| Output::Transact { tag, operations: Vec::new() };
+
+    engine.elected = true;
     authority.grant_until(u64::MAX);
     engine.execute(transact(1));
-    assert_eq!((engine.exit, engine.transactions.contains_key(&1)), (None, true));
+    assert_eq!((engine.term_ended, engine.transactions.contains_key(&1)), (None, true));
+
     authority.revoke();
     engine.execute(transact(2));
     authority.grant_until(u64::MAX);
     assert!(!engine.transactions.contains_key(&2), "it was not sent");
-    let exit = engine.run(sources, CancellationToken::new()).await;
-    assert_eq!(exit, Exit::Deposed("leadership expired before a transaction"));
+
+    let reason = engine.term_ended.unwrap();
+    assert_eq!(reason, "leadership expired before a transaction");
+    engine.step_down(reason);
+    assert!(!engine.elected);
     assert!(!authority.valid(), "nothing is written any more");
 }

@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use controller_core::pipeline::Review;
 use kube::core::DynamicObject;
 use kube::core::admission::{AdmissionRequest, AdmissionResponse, AdmissionReview};
-use secure::Slots;
+use runtime::serve::Slots;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -126,7 +126,7 @@ impl Reviewer {
     async fn decide(&self, request: &Request, subject: Subject) -> Option<Review> {
         let ask = || {
             let (old, new) = subject.clone();
-            self.pipeline.ask(move |core| core.review_in_any_order(old.as_ref(), new.as_ref()))
+            self.pipeline.ask(move |core| core.review(old.as_ref(), new.as_ref()))
         };
         let mut review = ask().await?;
         for pause in PAUSES_MS {

@@ -30,7 +30,7 @@ use self::admit::{Reviewer, admit};
 pub(crate) use self::probe::Probe;
 use self::registration::Registration;
 use self::route::{Listener, Route};
-use crate::flags::options::Webhook;
+use crate::flags::settings::Webhook;
 use crate::kube::client::{Api, ApiError};
 use crate::kube::leader_election::LeaderGuard;
 use crate::questions::Questions;
@@ -64,7 +64,7 @@ pub(crate) async fn start(
     let secret = uuid::Uuid::new_v4().to_string();
     let listener = Listener { address, secret, namespace: namespace.into() };
     let names = Route::ALL.map(|route| listener.server_name(route));
-    let (tls, certificate) = secure::pinned_server_config(&names).map_err(failed)?;
+    let (tls, certificate) = runtime::serve::pinned_server_config(&names).map_err(failed)?;
 
     let reviewer = Reviewer::new(api.clone(), questions);
     let probe = Arc::new(Probe::new(api.clone(), leader.clone(), address));
@@ -78,7 +78,7 @@ pub(crate) async fn start(
         routes = routes.route(&listener.path(route), post(handler));
     }
     let routes = routes.with_state(Arc::new(reviewer));
-    tokio::spawn(secure::serve(socket, tls, routes, Router::new(), stop.clone()));
+    tokio::spawn(runtime::serve::serve(socket, tls, routes, Router::new(), stop.clone()));
 
     let registration = Registration {
         api: api.clone(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use controller_core::model::facts::ObjectRef;
+use controller_core::model::compiled::ObjectRef;
 use controller_core::model::resource::Resource;
 use controller_core::pipeline::{Missing, Review};
 use serde_json::Value;
@@ -38,13 +38,13 @@ async fn exists(api: &Api, missing: &Missing) -> bool {
 fn path(object: &ObjectRef) -> Option<String> {
     let is_name = object.name.starts_with(char::is_alphanumeric)
         && object.name.chars().all(|c| c.is_ascii_alphanumeric() || "-.".contains(c));
-    let resource = Resource::of(object.kind).filter(|resource| is_name && !resource.namespaced)?;
-    Some(resource.object(object))
+    let resource = Resource::of(object.kind);
+    (is_name && !resource.namespaced).then(|| resource.object(object))
 }
 
 #[cfg(test)]
 mod tests {
-    use controller_core::model::facts::Kind;
+    use controller_core::model::compiled::Kind;
 
     use super::*;
 

@@ -1,16 +1,16 @@
 //! Turns an admission request into objects of the pipeline.
 
+use controller_core::model::compiled::Kind;
 use controller_core::model::decode::Decoder;
-use controller_core::model::facts::Kind;
 use controller_core::model::resource::Resource;
-use controller_core::model::update::Decoded;
+use controller_core::model::watched::Object;
 use kube::ResourceExt;
 use kube::core::DynamicObject;
 use kube::core::admission::{AdmissionRequest, Operation};
 use serde_json::{Value, json};
 
 /// The old and the new object.
-pub(super) type Subject = (Option<Decoded>, Option<Decoded>);
+pub(super) type Subject = (Option<Object>, Option<Object>);
 
 /// Where workloads have their pod template.
 const TEMPLATES: [&str; 2] = ["/spec/template", "/spec/jobTemplate/spec/template"];
@@ -53,7 +53,7 @@ impl Request {
         }
     }
 
-    fn decode(&self, object: &DynamicObject) -> Option<Result<Decoded, String>> {
+    fn decode(&self, object: &DynamicObject) -> Option<Result<Object, String>> {
         let metadata = &object.metadata;
         let template = TEMPLATES.iter().find_map(|at| object.data.pointer(at));
         let (kind, name, mut object) = match template {

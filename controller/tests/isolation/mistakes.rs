@@ -7,7 +7,6 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rstest::rstest;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::links::{NODE, empty_cluster};
@@ -60,8 +59,7 @@ fn read(entry: &str) -> Vec<Value> {
     let (file, namespace) = entry.split_once(':').unzip();
     let text = std::fs::read_to_string(format!("../examples/{}.yaml", file.unwrap_or(entry))).unwrap();
 
-    let documents = serde_yaml_ng::Deserializer::from_str(&text).map(|it| Value::deserialize(it).unwrap());
-    let mut objects: Vec<_> = documents.collect();
+    let mut objects: Vec<Value> = serde_saphyr::from_multiple(&text).unwrap();
     if let Some(namespace) = namespace {
         objects.iter_mut().for_each(|object| object["metadata"]["namespace"] = namespace.into());
     }

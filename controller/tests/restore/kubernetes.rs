@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use controller::flags::Flags;
 use controller::flags::settings::Settings;
-use controller_core::model::facts::{Kind, ObjectRef};
+use controller_core::model::compiled::{Kind, ObjectRef};
 use controller_core::model::io::Input;
 use controller_core::model::resource::Resource;
 use controller_core::pipeline::Core;
@@ -37,7 +37,7 @@ fn core() -> Core {
         _ => None,
     };
     let config = Settings::new(&flags.unwrap(), environment).unwrap().core;
-    let mut core = Core::new(config, controller_core::compile::compile).with_extensions();
+    let mut core = Core::new(config);
     core.handle(0, 0, Input::Listed(Resource::find("Endpoints").unwrap().kind, Vec::new()));
     core
 }

@@ -17,10 +17,9 @@ mod units;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use controller_core::model::facts::{Kind, ObjectRef};
+use controller_core::model::compiled::{Kind, ObjectRef};
 use controller_core::model::resource::Resource;
 use rstest::rstest;
-use serde::Deserialize;
 use serde_json::{Value, json};
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 
@@ -51,8 +50,7 @@ fn folder() -> PathBuf {
 fn read(entry: &str) -> Vec<(ObjectRef, Value)> {
     let (file, namespace) = entry.split_once(':').unwrap_or((entry, "default"));
     let text = std::fs::read_to_string(folder().join(format!("{file}.yaml"))).unwrap();
-    let bodies =
-        serde_yaml_ng::Deserializer::from_str(&text).map(|document| Value::deserialize(document).unwrap());
+    let bodies = serde_saphyr::from_multiple::<Value>(&text).unwrap().into_iter();
 
     let watched = |body: Value| {
         let resource = Resource::find(body["kind"].as_str()?)?;

@@ -103,7 +103,7 @@ impl Rig {
 
     /// Waits until the controller has seen every object and has nothing left to do.
     pub async fn settled(&self, controller: &Controller) {
-        use controller_core::model::{decode::Decoder, objects::fingerprint, resource::Resource};
+        use controller_core::model::{decode::Decoder, resource::Resource, watched::fingerprint};
         let is_current = |seen: &Value| {
             let resource = Resource::find(seen["kind"].as_str().unwrap()).unwrap();
             let (mut decoder, objects) = (Decoder::new(resource.kind), self.api.all(&resource.collection()));

@@ -18,7 +18,6 @@ pub const MAX_INTERVAL: u32 = 60_000;
 /// The replicas of a gateway, and the timers of the sessions between them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Group {
     /// The shortest interval between received packets, in milliseconds.
     pub min_rx: u32,
@@ -33,7 +32,6 @@ pub struct Group {
 /// A pod of a gateway.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Replica {
     /// Its addresses in the VPC. The first one is the end of its sessions.
     pub addresses: Vec<IpAddr>,

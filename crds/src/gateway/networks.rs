@@ -19,7 +19,6 @@ pub fn interface(position: usize) -> String {
 /// An external network with an interface of its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Network {
     /// The EIPs in these CIDRs are on this network.
     pub cidrs: Vec<IpNet>,

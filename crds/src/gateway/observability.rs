@@ -15,12 +15,11 @@ pub const CONFIG_KEY: &str = "observability.json";
 /// The TCP port of `/metrics`.
 pub const PORT: u16 = 10666;
 /// The most rules in each list of a log's filters.
-pub const MAX_RULES: usize = 64;
+const MAX_RULES: usize = 64;
 
 /// The checked `observability` of a VpcEgressGateway.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Settings {
     /// The gateway's namespace.
     pub namespace: String,
@@ -50,7 +49,6 @@ impl Settings {
 /// Which connections are logged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Log {
     /// The sustained rate of records.
     pub records_per_second: u32,
@@ -117,7 +115,6 @@ macro_rules! keywords {
     ($(#[$about:meta])* $name:ident { $($variant:ident = $text:literal),* }) => {
         $(#[$about])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-        #[non_exhaustive]
         pub enum $name {
             $(#[doc = $text] #[serde(rename = $text)] $variant),*
         }
@@ -156,7 +153,6 @@ pub type Ends = (SocketAddr, SocketAddr);
 
 /// A translated connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Connection {
     /// The address family.
     pub family: Family,

@@ -1,20 +1,22 @@
 //! Parts that several kinds share.
 
+use std::borrow::Cow;
 use std::fmt;
 
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 object! {
-    /// An element of `status.conditions`. Times are RFC 3339 in UTC.
+    /// One observation of an object's state.
     pub struct Condition {
         always {
-            /// `Ready`, `Validated`, `Init`, `Error`; egress gateways have their own.
-            #[serde(rename = "type")]
+            /// Such as Ready, Validated or Error.
             pub r#type: String,
-            /// `True`, `False` or `Unknown`.
+            /// True, False or Unknown.
             pub status: String,
         }
-        /// Only on ProviderNetwork: the node that the condition is about.
+        /// The node that the condition is about. Only the schema of ProviderNetwork has it.
+        #[schemars(skip)]
         pub node: String,
         /// CamelCase reason.
         pub reason: String,
@@ -22,29 +24,53 @@ object! {
         pub message: String,
         /// Generation of the spec that was observed.
         pub observed_generation: i64,
-        /// When any field changed last.
+        /// When any field changed last, in RFC 3339.
         pub last_update_time: String,
-        /// When `status` changed last.
+        /// When the status changed last, in RFC 3339.
         pub last_transition_time: String,
     }
-}
 
-object! {
     /// The status of kinds that have none.
     pub struct NoStatus {}
-}
 
-object! {
     /// The workload that serves a gateway object.
     pub struct Workload {
-        /// For instance `apps/v1`.
+        /// For instance apps/v1.
         pub api_version: String,
-        /// For instance `Deployment`.
+        /// For instance Deployment.
         pub kind: String,
         /// Name of the workload.
         pub name: String,
         /// Nodes its pods run on.
         pub nodes: Vec<String>,
+    }
+
+    /// BFD between a gateway's replicas.
+    pub struct GatewayBfd {
+        /// Run BFD in the pods.
+        #[schemars(extend("default" = false))]
+        pub enabled: bool,
+        /// Milliseconds between received packets.
+        #[serde(rename = "minRX")]
+        #[schemars(range(min = 1, max = 3_600_000), extend("default" = 1000))]
+        pub min_rx: i32,
+        /// Milliseconds between sent packets.
+        #[serde(rename = "minTX")]
+        #[schemars(range(min = 1, max = 3_600_000), extend("default" = 1000))]
+        pub min_tx: i32,
+        /// Missed packets that mean down.
+        #[schemars(range(min = 1, max = 3_600_000), extend("default" = 3))]
+        pub multiplier: i32,
+    }
+
+    /// Limits on the traffic with an external network.
+    pub struct Bandwidth {
+        /// Mbit/s from the external network; unlimited by default.
+        #[schemars(range(min = 1, max = 1_000_000))]
+        pub ingress: Option<i32>,
+        /// Mbit/s to the external network; unlimited by default.
+        #[schemars(range(min = 1, max = 1_000_000))]
+        pub egress: Option<i32>,
     }
 }
 
@@ -94,6 +120,16 @@ impl From<u128> for Count {
 impl fmt::Display for Count {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
+    }
+}
+
+impl JsonSchema for Count {
+    fn schema_name() -> Cow<'static, str> {
+        "Count".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({ "type": "number" })
     }
 }
 

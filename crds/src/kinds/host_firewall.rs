@@ -9,9 +9,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube_core::{Selector, SelectorExt};
 
 use crate::Condition;
+use crate::schema::*;
 
 /// The IP protocols that a rule can give by name.
-pub(crate) const PROTOCOLS: [(&str, u8); 10] = [
+const PROTOCOLS: [(&str, u8); 10] = [
     ("TCP", 6),
     ("UDP", 17),
     ("SCTP", 132),
@@ -34,17 +35,20 @@ const BUILT_IN: [(&str, &str, &[RangeInclusive<u16>]); 4] = [
 
 object! {
     /// Spec of a HostFirewall.
-    #[non_exhaustive]
+    #[schemars(transform = closed)]
     pub struct HostFirewallSpec {
-        /// The nodes that it protects.
+        /// The nodes that it protects; all by default.
+        #[schemars(schema_with = "selector")]
         pub node_selector: LabelSelector,
         /// Report what it would deny, and deny nothing.
         pub audit: bool,
         /// Also filter NodePorts and hostPorts.
         pub node_ports: bool,
-        /// The groups of built-in ports that only the rules open: `SSH`, `Kubernetes` or `Weir`.
+        /// The groups of built-in ports that only the rules open: SSH, Kubernetes or Weir.
+        #[schemars(length(max = 3), transform = set, transform = each(only_keywords("SSH, Kubernetes, Weir")))]
         pub close: Vec<String>,
-        /// What it allows.
+        /// The connections that it allows.
+        #[schemars(length(max = 128))]
         pub ingress: Vec<HostRule>,
     }
 }
@@ -80,11 +84,12 @@ impl HostFirewallSpec {
 
 object! {
     /// Connections from any of the sources to any of the ports. An empty list matches everything.
-    #[non_exhaustive]
     pub struct HostRule {
-        /// Addresses, CIDRs and ranges.
+        /// Addresses, CIDRs and ranges; any source by default.
+        #[schemars(length(max = 1024), inner(length(max = 82)), transform = each(source))]
         pub from: Vec<String>,
-        /// Ports.
+        /// All protocols and ports by default.
+        #[schemars(length(max = 64))]
         pub ports: Vec<HostPort>,
     }
 }
@@ -115,13 +120,23 @@ fn networks(text: &str) -> Option<Vec<IpNet>> {
 
 object! {
     /// A port, a range, or a protocol without ports.
-    #[non_exhaustive]
+    #[schemars(transform = rule(
+        "has(self.port) == self.protocol.matches('(?i)^[[:space:],]*(tcp|udp|sctp|6|17|132)?[[:space:],]*$')",
+        "port is required for TCP, UDP and SCTP, and not allowed for other protocols",
+    ))]
+    #[schemars(transform = rule(
+        "!has(self.endPort) || has(self.port) && self.endPort >= self.port",
+        "endPort must not be below port",
+    ))]
     pub struct HostPort {
-        /// The name or number of an IP protocol; `TCP` by default.
+        /// TCP, UDP, SCTP, AH, ESP, GRE, IPIP, OSPF, PIM, VRRP, or the number of an IP protocol in quotes.
+        #[schemars(transform = protocol, extend("default" = "TCP"))]
         pub protocol: String,
-        /// The first port.
+        /// The port, or the first of a range. Only TCP, UDP and SCTP have one.
+        #[schemars(with = "i32", range(min = 1, max = 65535))]
         pub port: u16,
-        /// The last one.
+        /// The last port of the range.
+        #[schemars(with = "i32", range(min = 1, max = 65535))]
         pub end_port: Option<u16>,
     }
 }
@@ -146,17 +161,30 @@ impl HostPort {
 
 object! {
     /// Status of a HostFirewall.
-    #[non_exhaustive]
     pub struct HostFirewallStatus {
-        /// Ready.
+        /// Latest observations of the object's state: Ready.
         pub conditions: Vec<Condition>,
     }
 }
 
 resource! {
     /// Which connections nodes accept for themselves.
-    #[non_exhaustive]
     HostFirewall { HostFirewallSpec, HostFirewallStatus }
     kind: "HostFirewall", singular: "host-firewall", plural: "host-firewalls", short: ["hfw"],
-    scope: Cluster, conditions: true, status_subresource: true
+    scope: Cluster, conditions: true, status_subresource: true, guide: "host-firewall",
+    columns: [column("Audit", ".spec.audit"), column("Ready", READY), age("Age")],
+}
+
+/// A stricter rule would exceed the API server's cost limit. The controller checks the rest.
+fn source(schema: &mut Schema) {
+    rule("!self.matches('[g-zG-Z]')", "must be an address, a CIDR or a range FIRST-LAST")(schema);
+}
+
+fn protocol(schema: &mut Schema) {
+    let names = PROTOCOLS.map(|(name, _)| name);
+    let expression = format!("(?i){}|[1-9][0-9]?|1[0-9][0-9]|2[0-4][0-9]|25[0-5]", names.join("|"));
+    let message = format!("must be one of: {}, or the number of an IP protocol in quotes", names.join(", "));
+
+    keywords(&names.join(", "))(schema);
+    shaped(schema, 24, &expression, &message);
 }

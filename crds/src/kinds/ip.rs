@@ -1,45 +1,53 @@
 //! IP: the record of one logical port's addresses.
 
 use crate::NoStatus;
+use crate::schema::*;
 
 object! {
     /// Spec of an IP.
     pub struct IpSpec {
         always {
-            /// Pod or VM; node for node ports.
+            /// Pod or virtual machine; node for a node's port.
             pub pod_name: String,
-            /// Namespace of the pod, empty for node ports.
+            /// Namespace of the pod; empty for a node's port.
             pub namespace: String,
-            /// Subnet.
+            /// Subnet of the addresses.
             pub subnet: String,
-            /// More subnets the addresses count in.
+            /// Further subnets, as Kube-OVN records them.
             pub attach_subnets: Vec<String>,
-            /// Node.
+            /// Node of the pod.
             pub node_name: String,
-            /// Both addresses, `v4,v6`.
+            /// Both addresses, comma separated.
             pub ip_address: String,
             /// IPv4 address.
             pub v4_ip_address: String,
             /// IPv6 address.
             pub v6_ip_address: String,
-            /// Addresses in the attached subnets.
+            /// Addresses in attachSubnets.
             pub attach_ips: Vec<String>,
             /// MAC address.
             pub mac_address: String,
-            /// MAC addresses in the attached subnets.
+            /// MAC addresses in attachSubnets.
             pub attach_macs: Vec<String>,
-            /// Container, unused today.
+            /// Unused.
             #[serde(rename = "containerID")]
             pub container_id: String,
-            /// Empty, `StatefulSet` or `VirtualMachine`.
+            /// Empty, StatefulSet or VirtualMachine.
             pub pod_type: String,
         }
     }
 }
 
 resource! {
-    /// The record of one logical port's addresses; its name is the port's.
+    /// Records the addresses of a pod's interface.
     Ip { IpSpec, NoStatus }
-    kind: "IP", singular: "ip", plural: "ips", short: ["ip"], scope: Cluster,
-    conditions: false, status_subresource: false
+    kind: "IP", singular: "ip", plural: "ips", short: ["ip"],
+    scope: Cluster, conditions: false, status_subresource: false, guide: "addresses",
+    columns: [
+        column("V4IP", ".spec.v4IpAddress"),
+        column("V6IP", ".spec.v6IpAddress"),
+        column("Mac", ".spec.macAddress"),
+        column("Node", ".spec.nodeName"),
+        column("Subnet", ".spec.subnet"),
+    ],
 }

@@ -1,13 +1,13 @@
 //! The kinds of `kubeovn.io/v1` as Rust types.
 //!
-//! JSON names match Kube-OVN's exactly. Defaults and validation are left to the controller.
+//! JSON names match Kube-OVN's exactly. A kind's file has all that its CRD says: fields, rules, names and columns.
 
 mod bgp;
 mod common;
-mod dns;
+mod dns_name_resolver;
 mod egress_gateway;
 mod egress_ip;
-pub(crate) mod host_firewall;
+mod host_firewall;
 mod ip;
 mod ippool;
 mod iptables_nat;
@@ -21,63 +21,40 @@ mod tenant_network;
 mod underlay;
 mod vip;
 mod vpc;
+mod vpc_dns;
 
-pub use bgp::*;
 pub use common::*;
-pub use dns::*;
-pub use egress_gateway::*;
-pub use egress_ip::*;
-pub use host_firewall::*;
-pub use ip::*;
-pub use ippool::*;
-pub use iptables_nat::*;
-pub use lb_rules::*;
-pub use nat_gateway::*;
-pub use ovn_nat::*;
-pub use qos::*;
-pub use security_group::*;
-pub use subnet::*;
-pub use tenant_network::*;
-pub use underlay::*;
-pub use vip::*;
-pub use vpc::*;
 
 use crate::object::{Kind, KindInfo};
 
-/// All kinds of the group.
-pub const KINDS: &[KindInfo] = &[
-    Subnet::INFO,
-    Ip::INFO,
-    IpPool::INFO,
-    Vpc::INFO,
-    ProviderNetwork::INFO,
-    Vlan::INFO,
-    Vip::INFO,
-    SecurityGroup::INFO,
-    VpcNatGateway::INFO,
-    IptablesEip::INFO,
-    IptablesFipRule::INFO,
-    IptablesDnatRule::INFO,
-    IptablesSnatRule::INFO,
-    OvnEip::INFO,
-    OvnFip::INFO,
-    OvnSnatRule::INFO,
-    OvnDnatRule::INFO,
-    SwitchLbRule::INFO,
-    RouterLbRule::INFO,
-    VpcDns::INFO,
-    QosPolicy::INFO,
-    VpcEgressGateway::INFO,
-    BgpConf::INFO,
-    EvpnConf::INFO,
-    DnsNameResolver::INFO,
-    TenantNetwork::INFO,
-    TenantNetworkClass::INFO,
-    HostFirewall::INFO,
-    EgressIp::INFO,
-];
+/// Exports each module's types, and lists its kinds.
+macro_rules! kinds {
+    ($($module:ident: $($kind:ident),+;)*) => {
+        $(pub use $module::*;)*
 
-/// Facts about a kind by its plural name.
-pub fn kind_by_plural(plural: &str) -> Option<&'static KindInfo> {
-    KINDS.iter().find(|info| info.plural == plural)
+        /// All kinds of the group.
+        pub const KINDS: &[KindInfo] = &[$($($kind::INFO,)+)*];
+    };
+}
+
+kinds! {
+    subnet: Subnet;
+    ip: Ip;
+    ippool: IpPool;
+    vpc: Vpc;
+    underlay: ProviderNetwork, Vlan;
+    vip: Vip;
+    security_group: SecurityGroup;
+    nat_gateway: VpcNatGateway;
+    iptables_nat: IptablesEip, IptablesFipRule, IptablesDnatRule, IptablesSnatRule;
+    ovn_nat: OvnEip, OvnFip, OvnSnatRule, OvnDnatRule;
+    lb_rules: SwitchLbRule, RouterLbRule;
+    vpc_dns: VpcDns;
+    qos: QosPolicy;
+    egress_gateway: VpcEgressGateway;
+    bgp: BgpConf, EvpnConf;
+    dns_name_resolver: DnsNameResolver;
+    tenant_network: TenantNetwork, TenantNetworkClass;
+    host_firewall: HostFirewall;
+    egress_ip: EgressIp;
 }

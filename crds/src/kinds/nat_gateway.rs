@@ -5,104 +5,101 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::Toleration;
 use serde_json::Value;
 
-use crate::{Condition, Workload};
+use crate::schema::*;
+use crate::{Condition, GatewayBfd, RouteFilters, SecretKey, Workload};
 
 object! {
     /// Spec of a VpcNatGateway.
     pub struct VpcNatGatewaySpec {
         always {
-            /// VPC.
+            /// VPC that it serves.
             pub vpc: String,
-            /// Subnet of the inner address.
+            /// Subnet of lanIp.
             pub subnet: String,
             /// Inner address; needed with one replica.
+            #[schemars(transform = address)]
             pub lan_ip: String,
         }
         /// Namespace of the workload.
         pub namespace: String,
-        /// External subnets.
+        /// Subnets on external networks, at most 8. The first has the default route.
         pub external_subnets: Vec<String>,
-        /// Gateway pods.
+        /// Pods. One has the EIPs and the others stand by.
+        #[schemars(range(min = 1), extend("default" = 1))]
         pub replicas: i32,
-        /// `key:value` node selector.
+        /// key:value pairs that select nodes.
         pub selector: Vec<String>,
-        /// Tolerations of the pods.
+        /// As in a pod's spec.
+        #[schemars(schema_with = "tolerations")]
         pub tolerations: Vec<Toleration>,
-        /// Affinity of the pods, as in a pod spec.
+        /// As in a pod's spec.
+        #[schemars(schema_with = "foreign_object")]
         pub affinity: Value,
-        /// QoSPolicy.
+        /// QoSPolicy that limits its bandwidth.
         pub qos_policy: String,
-        /// BGP speaker beside the gateway.
+        /// Announces its annotated EIPs.
         pub bgp_speaker: VpcBgpSpeaker,
-        /// BFD between VPC and gateway.
-        pub bfd: VpcNatGatewayBfd,
-        /// Subnets whose traffic takes this gateway.
+        /// BFD between the replicas, so that one takes over without the controller.
+        #[schemars(transform = field("multiplier", with("maximum", 255)))]
+        pub bfd: GatewayBfd,
+        /// Subnets whose outbound traffic takes the gateway.
         pub internal_subnets: Vec<String>,
-        /// CIDRs whose traffic takes this gateway.
+        /// Sources whose outbound traffic takes the gateway.
         #[serde(rename = "internalCIDRs")]
         pub internal_cidrs: Vec<String>,
-        /// Routes inside the pod.
+        /// Routes within its pods.
         pub routes: Vec<VpcNatGatewayRoute>,
-        /// Create no address of its own.
+        /// Its pods take no external address of their own.
         #[serde(rename = "noDefaultEIP")]
         pub no_default_eip: bool,
-        /// Annotations of the pod template.
+        /// Annotations of the pods.
         pub annotations: BTreeMap<String, String>,
+        added {
+            /// Limits the routes that bgpSpeaker learns and announces. By default it learns none.
+            pub route_filters: RouteFilters,
+            /// The Secret with the TCP MD5 password. It takes precedence over bgpSpeaker.password.
+            pub bgp_password_secret_ref: Option<SecretKey>,
+        }
     }
-}
 
-object! {
     /// BGP speaker of a gateway.
     pub struct VpcBgpSpeaker {
-        /// Run it.
+        /// Run BGP in the pods.
         pub enabled: bool,
-        /// Own AS number.
+        /// The gateway's AS number.
+        #[schemars(schema_with = "integer")]
         pub asn: u32,
-        /// Neighbours' AS number.
+        /// The neighbors' AS number.
+        #[schemars(schema_with = "integer")]
         pub remote_asn: u32,
-        /// Neighbours.
+        /// Their addresses.
+        #[schemars(transform = each(address))]
         pub neighbors: Vec<String>,
-        /// Duration.
+        /// Such as 30s; 90s by default.
+        #[schemars(schema_with = "duration")]
         pub hold_time: String,
-        /// Router id.
+        /// An IPv4 address of the pod by default.
+        #[schemars(transform = address)]
         pub router_id: String,
-        /// Password.
+        /// TCP MD5 password.
+        #[schemars(transform = verbatim)]
         pub password: String,
-        /// Graceful restart.
+        /// Neighbors keep the routes while the container restarts.
         pub enable_graceful_restart: bool,
-        /// More arguments.
+        /// Only --ebgp-multihop=TTL has an effect.
         pub extra_args: Vec<String>,
     }
-}
 
-object! {
-    /// BFD between VPC and gateway.
-    pub struct VpcNatGatewayBfd {
-        /// Use it.
-        pub enabled: bool,
-        /// Milliseconds.
-        #[serde(rename = "minRX")]
-        pub min_rx: i32,
-        /// Milliseconds.
-        #[serde(rename = "minTX")]
-        pub min_tx: i32,
-        /// Missed packets that mean down.
-        pub multiplier: i32,
-    }
-}
-
-object! {
     /// A route inside the gateway pod.
     pub struct VpcNatGatewayRoute {
         /// Destination.
         pub cidr: String,
-        /// Next hop, or the word `gateway`.
+        /// Address, or the word gateway.
         #[serde(rename = "nextHopIP")]
+        #[schemars(transform = address)]
         pub next_hop_ip: String,
     }
-}
 
-object! {
     /// Status of a VpcNatGateway.
     pub struct VpcNatGatewayStatus {
         /// Gateway pods.
@@ -118,8 +115,10 @@ object! {
         /// As in spec.
         pub qos_policy: String,
         /// As in spec.
+        #[schemars(schema_with = "tolerations")]
         pub tolerations: Vec<Toleration>,
         /// As in spec.
+        #[schemars(schema_with = "foreign_object")]
         pub affinity: Value,
         /// As in spec.
         pub internal_subnets: Vec<String>,
@@ -128,14 +127,24 @@ object! {
         pub internal_cidrs: Vec<String>,
         /// The workload.
         pub workload: Workload,
-        /// Conditions.
+        /// Latest observations of the object's state.
         pub conditions: Vec<Condition>,
     }
 }
 
 resource! {
-    /// A NAT gateway in pods.
+    /// A pod that does NAT for a custom VPC.
     VpcNatGateway { VpcNatGatewaySpec, VpcNatGatewayStatus }
     kind: "VpcNatGateway", singular: "vpc-nat-gateway", plural: "vpc-nat-gateways", short: ["vpc-nat-gw"],
-    scope: Cluster, conditions: true, status_subresource: true
+    scope: Cluster, conditions: true, status_subresource: true, guide: "nat-gateway",
+    columns: [
+        column("Namespace", ".spec.namespace"),
+        column("Vpc", ".spec.vpc"),
+        column("Subnet", ".spec.subnet"),
+        column("IPs", ".status.lanIp"),
+        column("Replicas", ".spec.replicas").typed("integer"),
+        column("Ready", ".status.ready").typed("boolean"),
+        column("BFD", ".spec.bfd.enabled").typed("boolean"),
+        age("Age"),
+    ],
 }

@@ -1,6 +1,7 @@
 //! SecurityGroup.
 
 use crate::Condition;
+use crate::schema::*;
 
 object! {
     /// Spec of a SecurityGroup.
@@ -11,44 +12,61 @@ object! {
         pub egress_rules: Vec<SecurityGroupRule>,
         /// Members may talk to each other.
         pub allow_same_group_traffic: bool,
-        /// 0 or 1.
+        /// A group of tier 1 sees only what one of tier 0 passes.
+        #[schemars(schema_with = "integer", range(min = 0, max = 1))]
         pub tier: i32,
+        added {
+            /// The tenants that may use the group.
+            pub access: SecurityGroupAccess,
+        }
     }
-}
 
-object! {
+    /// The users of a SecurityGroup.
+    #[schemars(extend("x-weir-unreadable" = { "namespaces": [] }))]
+    pub struct SecurityGroupAccess {
+        /// The restricted namespaces whose pods may join the group; none by default.
+        pub namespaces: Option<Vec<String>>,
+    }
+
     /// A rule.
     pub struct SecurityGroupRule {
         always {
-            /// `ipv4` or `ipv6`.
+            /// ipv4 or ipv6.
+            #[schemars(transform = keywords("ipv4, ipv6"))]
             pub ip_version: String,
-            /// `address` or `securityGroup`.
+            /// address or securityGroup.
+            #[schemars(transform = keywords("address, securityGroup"))]
             pub remote_type: String,
-            /// `allow`, `drop` or `pass`.
+            /// allow, drop or pass.
+            #[schemars(transform = keywords("allow, drop|deny, pass"))]
             pub policy: String,
         }
-        /// `all`, `icmp`, `tcp` or `udp`.
+        /// all, icmp, tcp or udp.
+        #[schemars(transform = keywords("all, icmp, tcp, udp"))]
         pub protocol: String,
-        /// 1 to 16384, 1 is strongest.
+        /// 1 is strongest.
+        #[schemars(schema_with = "integer", range(min = 1, max = 16384))]
         pub priority: i32,
-        /// Address or CIDR.
+        /// Address or CIDR of the other end.
         pub remote_address: String,
-        /// SecurityGroup.
+        /// SecurityGroup of the other end.
         pub remote_security_group: String,
         /// First destination port.
+        #[schemars(schema_with = "integer", range(min = 0, max = 65535))]
         pub port_range_min: i32,
         /// Last destination port.
+        #[schemars(schema_with = "integer", range(min = 0, max = 65535))]
         pub port_range_max: i32,
-        /// Member's address or CIDR.
+        /// The member's own address or CIDR.
         pub local_address: String,
         /// First source port.
+        #[schemars(schema_with = "integer", range(min = 0, max = 65535))]
         pub source_port_range_min: i32,
         /// Last source port.
+        #[schemars(schema_with = "integer", range(min = 0, max = 65535))]
         pub source_port_range_max: i32,
     }
-}
 
-object! {
     /// Status of a SecurityGroup.
     pub struct SecurityGroupStatus {
         always {
@@ -60,19 +78,19 @@ object! {
             pub ingress_md5: String,
             /// Hash of the egress rules in the database.
             pub egress_md5: String,
-            /// Last attempt succeeded.
+            /// The last write of the ingress rules succeeded.
             pub ingress_last_sync_success: bool,
-            /// Last attempt succeeded.
+            /// The last write of the egress rules succeeded.
             pub egress_last_sync_success: bool,
         }
-        /// Conditions.
+        /// Latest observations of the object's state.
         pub conditions: Vec<Condition>,
     }
 }
 
 resource! {
-    /// A stateful filter that pods opt into.
+    /// Firewall rules that pods name in an annotation.
     SecurityGroup { SecurityGroupSpec, SecurityGroupStatus }
     kind: "SecurityGroup", singular: "security-group", plural: "security-groups", short: ["sg"],
-    scope: Cluster, conditions: true, status_subresource: true
+    scope: Cluster, conditions: true, status_subresource: true, guide: "security-groups",
 }

@@ -2,30 +2,51 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
-use crate::Condition;
-use crate::spec::{Bandwidth, Routed, ServiceLink};
+use crate::schema::*;
+use crate::{Bandwidth, Condition, ExportClients, ServiceLink};
+
+const LABEL: &str = "[a-z0-9]([-a-z0-9]*[a-z0-9])?";
+/// The shape of a CIDR. CEL's `isCIDR` needs Kubernetes 1.31, so the controller checks the rest.
+const CIDR: &str = "[0-9a-fA-F.:]+/[0-9]{1,3}";
 
 object! {
     /// Spec of a TenantNetwork.
-    #[non_exhaustive]
+    #[schemars(transform = rule("has(self.cidr) != has(self.join)", "set either cidr or join"))]
+    #[schemars(transform = rule(
+        "has(self.cidr) == has(oldSelf.cidr)",
+        "a network cannot change between cidr and join",
+    ))]
+    #[schemars(transform = rule(
+        "has(self.cidr) || !(has(self.dns) || has(self.external) || has(self.natOutgoing) || \
+         has(self.sharedWith) || has(self.peers))",
+        "with join, only role and exportedServices can be set; the network's owner decides the rest",
+    ))]
     pub struct TenantNetworkSpec {
         /// One CIDR per family, comma separated.
+        #[schemars(transform = cidr_per_family, transform = immutable)]
         pub cidr: String,
-        /// `NAMESPACE/NAME` of another namespace's network, instead of `cidr`.
+        /// NAMESPACE/NAME of a shared network, instead of cidr.
+        #[schemars(transform = reference, transform = immutable)]
         pub join: String,
-        /// `Primary`, which is the default, or `Secondary`.
+        /// Primary is the pods' default interface; Secondary needs Multus.
+        #[schemars(transform = only_keywords("Primary, Secondary"))]
+        #[schemars(transform = immutable)]
+        #[schemars(extend("default" = "Primary"))]
         pub role: String,
-        /// Whether a primary network has a DNS server; unset is true.
+        /// Run a DNS server in a primary network; true by default.
         pub dns: Option<bool>,
-        /// Connect it to the external network, for LoadBalancer Services.
+        /// Connect to the external network, for LoadBalancer Services.
         pub external: bool,
         /// Connect to the external network, and let pods open connections there.
         pub nat_outgoing: bool,
         /// Namespaces that may join it.
+        #[schemars(length(max = 64), transform = set, transform = each(label))]
         pub shared_with: Vec<String>,
-        /// `NAMESPACE/NAME` of networks to route to.
+        /// NAMESPACE/NAME of networks to route to.
+        #[schemars(length(max = 16), transform = set, transform = each(reference))]
         pub peers: Vec<String>,
-        /// The namespace's Services that the clients of its class may reach.
+        /// The namespace's Services that the clients of its class may reach, or * for all.
+        #[schemars(length(max = 64), transform = set, transform = each(label_or_all))]
         pub exported_services: Vec<String>,
     }
 }
@@ -39,13 +60,12 @@ impl TenantNetworkSpec {
 
 object! {
     /// Status of a TenantNetwork.
-    #[non_exhaustive]
     pub struct TenantNetworkStatus {
         /// The generated Vpc.
         pub vpc: String,
         /// The generated Subnet.
         pub subnet: String,
-        /// Its CIDRs.
+        /// The CIDRs of the generated Subnet.
         pub cidr: String,
         /// The router's addresses on the external network.
         #[serde(rename = "externalIPs")]
@@ -54,20 +74,17 @@ object! {
         pub namespaces: Vec<String>,
         /// The networks that it routes to.
         pub peers: Vec<String>,
-        /// The namespace that each entry of `sharedWith`, `peers` and `join` is bound to.
+        /// The namespace that each entry of sharedWith, peers and join is bound to.
         pub consents: Vec<TenantConsent>,
-        /// Ready, Peered, ServicesLinked.
+        /// Latest observations of the object's state: Ready, Peered, ServicesLinked.
         pub conditions: Vec<Condition>,
     }
-}
 
-object! {
     /// The namespace that a TenantNetwork has agreed to connect to.
-    #[non_exhaustive]
     pub struct TenantConsent {
-        /// An entry of `sharedWith` or `peers`, or `join`.
+        /// An entry of sharedWith or peers, or join.
         pub name: String,
-        /// The UID of its namespace.
+        /// The UID of the entry's namespace.
         #[serde(rename = "namespaceUID")]
         pub namespace_uid: String,
     }
@@ -75,22 +92,45 @@ object! {
 
 resource! {
     /// An isolated network that a namespace's user creates.
-    #[non_exhaustive]
     TenantNetwork { TenantNetworkSpec, TenantNetworkStatus }
     kind: "TenantNetwork", singular: "tenant-network", plural: "tenant-networks", short: ["tnet"],
-    scope: Namespaced, conditions: true, status_subresource: true
+    scope: Namespaced, conditions: true, status_subresource: true, guide: "tenant-networks",
+    name: [label],
+    columns: [
+        column("Role", ".spec.role"),
+        column("CIDR", ".status.cidr"),
+        column("External", ".status.externalIPs"),
+        column("Ready", READY),
+        column("Subnet", ".status.subnet").wide(),
+        age("Age"),
+    ],
 }
 
 object! {
     /// Spec of a TenantNetworkClass.
-    #[non_exhaustive]
+    #[schemars(transform = rule(
+        "has(self.routed) || has(self.allowedCIDRs) && size(self.allowedCIDRs) > 0",
+        "allowedCIDRs needs at least one CIDR, unless the class is routed",
+    ))]
+    #[schemars(transform = refuse_new(
+        "self.?routed.hasValue() && \
+         (self.?externalBandwidth.?ingress.hasValue() || self.?externalBandwidth.?egress.hasValue())",
+        "externalBandwidth does not limit the pods of a routed class; remove it, and limit each pod's rate instead",
+    ))]
+    #[schemars(transform = refuse_new(
+        "self.?routed.hasValue() && self.?serviceLink.hasValue() && size(self.?allowedCIDRs.orValue([])) == 0",
+        "serviceLink has no effect on the pods of a routed class; use the fields of routed instead",
+    ))]
+    #[schemars(transform = closed)]
     pub struct TenantNetworkClassSpec {
-        /// The restricted namespaces that it applies to.
+        /// The restricted namespaces that it applies to; all by default.
+        #[schemars(schema_with = "selector")]
         pub namespace_selector: LabelSelector,
         /// Gives each namespace an isolated network with unique addresses, without a TenantNetwork.
         pub routed: Option<Routed>,
         /// The ranges that networks must lie in.
         #[serde(rename = "allowedCIDRs")]
+        #[schemars(length(max = 64), transform = each(cidr))]
         pub allowed_cidrs: Vec<String>,
         /// The default VPC rejects connections to all of those ranges, and not only to the networks in them.
         #[serde(rename = "exclusiveCIDRs")]
@@ -99,9 +139,10 @@ object! {
         pub external_subnet: String,
         /// Pods of a namespace without a primary network use the default subnet instead of waiting.
         pub allow_default_network: bool,
-        /// The daemon's socket, for NetworkAttachmentDefinitions.
+        /// The daemon's socket, if the chart's hostPaths.ovsRun is not the default.
         pub server_socket: String,
-        /// The outside domains to which ExternalName Services may lead.
+        /// The outside domains, with their subdomains, to which the namespaces' ExternalName Services may lead.
+        #[schemars(length(max = 64), inner(length(max = 254)))]
         pub external_name_domains: Vec<String>,
         /// Limits for each namespace.
         pub quota: TenantQuota,
@@ -110,17 +151,57 @@ object! {
         /// Limits each network's external traffic.
         pub external_bandwidth: Bandwidth,
     }
-}
 
-object! {
+    /// The networks of a routed class.
+    #[schemars(extend("required" = ["cidrs"]))]
+    pub struct Routed {
+        /// The ranges from which namespaces get their blocks. Nothing that the cluster reaches may use them.
+        #[schemars(length(min = 1, max = 64))]
+        pub cidrs: Vec<String>,
+        /// The addresses in a block, a power of two; 256 by default. A namespace gets more blocks up to quota.addresses.
+        #[schemars(range(min = 8, max = 4096))]
+        pub block_size: Option<i32>,
+        /// The Services of the default network that pods may reach, each as NAMESPACE/NAME, such as default/kubernetes.
+        #[schemars(length(max = 64))]
+        pub shared_services: Vec<String>,
+        /// Who may reach the tenants' pods and Services; nobody by default.
+        pub clients: ExportClients,
+        /// The CIDRs from which the tenants' NodePorts and LoadBalancer addresses answer. It needs clients.hostNetwork.
+        #[schemars(length(max = 64))]
+        pub external_clients: Vec<String>,
+        /// Lets pods open connections to public addresses, with the address of their node.
+        pub nat_outgoing: bool,
+        /// The private ranges, networks of nodes and connected clusters that natOutgoing reaches too.
+        #[serde(rename = "privateCIDRs")]
+        #[schemars(length(max = 64))]
+        pub private_cidrs: Vec<String>,
+        /// Destinations that natOutgoing does not reach, even if they are public or in privateCIDRs.
+        #[serde(rename = "blockedCIDRs")]
+        #[schemars(length(max = 64))]
+        pub blocked_cidrs: Vec<String>,
+        /// The DNS server that all routed classes share.
+        pub dns: RoutedDns,
+    }
+
+    /// The DNS server of routed classes.
+    pub struct RoutedDns {
+        /// Whether it resolves names outside the cluster for this class; as natOutgoing by default.
+        pub outside_names: Option<bool>,
+        /// The number of its pods; 2 by default. The largest number of any class applies.
+        #[schemars(range(min = 1, max = 64))]
+        pub replicas: Option<i32>,
+    }
+
     /// The limits of one namespace.
-    #[non_exhaustive]
     pub struct TenantQuota {
-        /// Networks.
+        /// Networks, without those that it joins.
+        #[schemars(with = "i32", range(min = 0), extend("default" = TenantQuota::default().networks()))]
         pub networks: Option<u32>,
-        /// Interfaces in its networks.
+        /// Interfaces in those networks.
+        #[schemars(with = "i32", range(min = 0), extend("default" = TenantQuota::default().addresses()))]
         pub addresses: Option<u32>,
-        /// Addresses on the external network.
+        /// Networks with external access, plus LoadBalancer Services.
+        #[schemars(with = "i32", range(min = 0), extend("default" = TenantQuota::default().eips()))]
         pub eips: Option<u32>,
     }
 }
@@ -144,17 +225,44 @@ impl TenantQuota {
 
 object! {
     /// Status of a TenantNetworkClass.
-    #[non_exhaustive]
     pub struct TenantNetworkClassStatus {
-        /// Ready.
+        /// Latest observations of the object's state: Ready.
         pub conditions: Vec<Condition>,
     }
 }
 
 resource! {
-    /// Which namespaces may create TenantNetworks, and within which limits.
-    #[non_exhaustive]
+    /// Who may create TenantNetworks, and within which limits.
     TenantNetworkClass { TenantNetworkClassSpec, TenantNetworkClassStatus }
-    kind: "TenantNetworkClass", singular: "tenant-network-class", plural: "tenant-network-classes",
-    short: ["tnetclass"], scope: Cluster, conditions: true, status_subresource: true
+    kind: "TenantNetworkClass", singular: "tenant-network-class", plural: "tenant-network-classes", short: ["tnetclass"],
+    scope: Cluster, conditions: true, status_subresource: true, guide: "tenant-networks",
+    columns: [
+        column("Allowed", ".spec.allowedCIDRs"),
+        column("External", ".spec.externalSubnet"),
+        column("Ready", READY),
+        age("Age"),
+        column("Routed", ".spec.routed.cidrs").wide(),
+    ],
+}
+
+fn label(schema: &mut Schema) {
+    shaped(schema, 63, LABEL, "must consist of lower-case letters, digits and inner dashes");
+}
+
+fn label_or_all(schema: &mut Schema) {
+    let expression = format!("{LABEL}|[*]");
+    shaped(schema, 63, &expression, "must consist of lower-case letters, digits and inner dashes, or be *");
+}
+
+fn reference(schema: &mut Schema) {
+    shaped(schema, 127, &format!("{LABEL}/{LABEL}"), "must be NAMESPACE/NAME in lower case");
+}
+
+fn cidr(schema: &mut Schema) {
+    shaped(schema, 50, CIDR, "must be a CIDR, such as 10.0.0.0/8");
+}
+
+fn cidr_per_family(schema: &mut Schema) {
+    let expression = format!(r"{CIDR}(\s*,\s*{CIDR})?");
+    shaped(schema, 80, &expression, "must be one CIDR per family, such as 10.1.0.0/24,fd00:1::/64");
 }

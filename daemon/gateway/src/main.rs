@@ -96,7 +96,11 @@ fn run(directory: &Path) -> Result<()> {
 
 /// Runs `work` until SIGTERM has arrived and `stop` has finished.
 fn until_terminated(work: impl Future<Output = Result<()>>, stop: impl Future<Output = ()>) -> Result<()> {
-    logging::start(logging::Format::TextWithoutTarget, logging::Filter::new("info"), std::io::stderr)?;
+    runtime::logging::start(
+        runtime::logging::Format::TextWithoutTarget,
+        runtime::logging::Filter::new("info"),
+        std::io::stderr,
+    )?;
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let mut terminate = signal(SignalKind::terminate())?;
         let stopped = async {

@@ -50,7 +50,11 @@ const POLL: Duration = Duration::from_secs(15);
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let Arguments { address, node, role } = Arguments::parse();
-    logging::start(logging::Format::Message, logging::Filter::new("weir_monitor=info"), std::io::stderr)?;
+    runtime::logging::start(
+        runtime::logging::Format::Message,
+        runtime::logging::Filter::new("weir_monitor=info"),
+        std::io::stderr,
+    )?;
     let mut registry = Registry::default();
     let (port, pinger) = match role {
         Role::Pinger(options) => {
@@ -85,11 +89,11 @@ async fn main() -> Result<()> {
         .await
         .with_context(|| format!("failed to listen on {address}"))?;
     let client = kube::Client::try_default().await.context("failed to load the API server configuration")?;
-    let routes = secure::hide_names(Router::new().route("/metrics", get(metrics)), client);
-    let tls = secure::server_config(secure::Terms::default(), &node)?;
+    let routes = runtime::serve::hide_names(Router::new().route("/metrics", get(metrics)), client);
+    let tls = runtime::serve::server_config(runtime::serve::Terms::default(), &node)?;
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
-        () = secure::serve_with_optional_tls(listener, tls, routes, CancellationToken::new()) => Ok(()),
+        () = runtime::serve::serve_with_optional_tls(listener, tls, routes, CancellationToken::new()) => Ok(()),
         result = poll => result,
         Some(()) = futures::future::OptionFuture::from(pinger.as_ref().map(pinger::Pinger::run)) => Ok(()),
         _ = terminate.recv() => Ok(()),

@@ -1,8 +1,7 @@
-//! A BgpConf with the fields that Weir adds to it.
+//! A BgpConf whose spec may be invalid.
 
 use std::borrow::Cow;
 
-use crds::spec::{BgpConfFields, Extended};
 use crds::{BgpConfSpec, Kind};
 use kube::Resource;
 use kube::core::ObjectMeta;
@@ -18,7 +17,7 @@ pub(crate) struct BgpConf {
 }
 
 impl BgpConf {
-    pub(crate) fn spec(&self) -> Result<Extended<BgpConfSpec, BgpConfFields>, String> {
+    pub(crate) fn spec(&self) -> Result<BgpConfSpec, String> {
         let mut spec = Value::from(self.spec.clone());
         crds::spelling::normalize(crds::BgpConf::INFO.kind, &mut spec);
         serde_json::from_value(spec).map_err(|error| error.to_string())

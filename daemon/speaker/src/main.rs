@@ -47,8 +47,8 @@ const POLL: Duration = Duration::from_secs(4);
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let (flags, warnings) = Flags::read(std::env::args_os()).unwrap_or_else(|error| error.exit());
-    let filter = logging::Filter::new("warn,kube_ovn_speaker=info");
-    logging::start(logging::Format::TextWithoutTarget, filter, std::io::stderr)?;
+    let filter = runtime::logging::Filter::new("warn,kube_ovn_speaker=info");
+    runtime::logging::start(runtime::logging::Format::TextWithoutTarget, filter, std::io::stderr)?;
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let (metrics, sessions) = (Metrics::default(), Sessions::default());
     let mut terminate = signal(SignalKind::terminate())?;

@@ -87,8 +87,8 @@ impl Metrics {
         let address = SocketAddr::new(address, flags.pprof_port);
         let listener = tokio::net::TcpListener::bind(address).await;
         let listener = listener.with_context(|| format!("failed to listen on {address}"))?;
-        let tls = secure::server_config(secure::Terms::default(), "kube-ovn-speaker")?;
-        secure::serve_with_optional_tls(listener, tls, router, CancellationToken::new()).await;
+        let tls = runtime::serve::server_config(runtime::serve::Terms::default(), "kube-ovn-speaker")?;
+        runtime::serve::serve_with_optional_tls(listener, tls, router, CancellationToken::new()).await;
         Ok(())
     }
 }

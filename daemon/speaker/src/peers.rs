@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crds::SecretKey;
 use crds::bgp::Peering;
 use crds::keys;
-use crds::spec::SecretKey;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::ResourceExt;
 use kube::core::{Selector, SelectorExt};
@@ -62,7 +62,7 @@ impl Peers {
 
 fn read(conf: &BgpConf, labels: &BTreeMap<String, String>) -> Result<Option<Peering>, String> {
     let spec = conf.spec()?;
-    let requirements = match (&spec.added.access.node_selector, conf.annotations().get(keys::NODE_SELECTOR)) {
+    let requirements = match (&spec.access.node_selector, conf.annotations().get(keys::NODE_SELECTOR)) {
         (Some(field), _) => crds::selector::requirements(field)?,
         (None, Some(annotation)) => crds::selector::parse(annotation)?,
         (None, None) => return Ok(None),
@@ -71,6 +71,6 @@ fn read(conf: &BgpConf, labels: &BTreeMap<String, String>) -> Result<Option<Peer
     let selector = Selector::try_from(selector).map_err(|error| error.to_string())?;
     selector
         .matches(labels)
-        .then(|| Peering::new(&spec)?.with_secret(spec.added.password_secret_ref.as_ref()))
+        .then(|| Peering::new(&spec)?.with_secret(spec.password_secret_ref.as_ref()))
         .transpose()
 }

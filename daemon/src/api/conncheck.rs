@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 ///
 /// # Errors
 /// If a port is taken; the text names it.
-pub async fn listen(flags: &Flags) -> io::Result<JoinSet<()>> {
+pub(crate) async fn listen(flags: &Flags) -> io::Result<JoinSet<()>> {
     let mut tasks = JoinSet::new();
     if !flags.enable_verbose_conn_check {
         return Ok(tasks);

@@ -26,13 +26,13 @@ use crate::pod::plug::{Plugger, desired};
 const LIMITS: Limits = Limits { line: 1 << 16, buffer: 256 };
 
 /// The data behind the diagnostics methods.
-pub struct Source {
+pub(crate) struct Source {
     /// Readiness of the daemon.
-    pub readiness: Readiness,
+    pub(crate) readiness: Readiness,
     /// Access to pods, subnets and OVS.
-    pub plugger: Arc<Plugger>,
+    pub(crate) plugger: Arc<Plugger>,
     /// The change feed.
-    pub changes: Changes,
+    pub(crate) changes: Changes,
 }
 
 #[derive(Deserialize)]
@@ -141,7 +141,7 @@ impl Source {
 ///
 /// # Errors
 /// If a method name is registered twice.
-pub fn module(source: Source) -> Result<Methods, jsonrpsee::core::RegisterMethodError> {
+pub(crate) fn module(source: Source) -> Result<Methods, jsonrpsee::core::RegisterMethodError> {
     let mut module = RpcModule::new(source);
     module.register_method("status", |_, source, _| source.status())?;
     module.register_method("explain", |params, source, _| {
@@ -161,6 +161,6 @@ pub fn module(source: Source) -> Result<Methods, jsonrpsee::core::RegisterMethod
 }
 
 /// Serves connections until the future is dropped.
-pub async fn serve(listener: UnixListener, methods: Methods) {
+pub(crate) async fn serve(listener: UnixListener, methods: Methods) {
     rpc::serve(listener, methods, LIMITS, CancellationToken::new()).await;
 }

@@ -16,7 +16,7 @@ use crate::base::flags::Flags;
 use crate::base::socket::{self, SocketFile};
 use crate::host::install;
 use crate::host::sys::FolderWatch;
-use crate::node::previous_plugin::has_switched;
+use crate::node::other_plugin::previous_plugin::has_switched;
 
 /// The resync interval.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
@@ -55,7 +55,7 @@ impl Folder {
 ///
 /// # Errors
 /// If a server panics.
-pub async fn serve(
+pub(crate) async fn serve(
     path: PathBuf,
     first: (UnixListener, SocketFile),
     router: Router,
@@ -66,7 +66,7 @@ pub async fn serve(
     let (listener, mut file) = first;
     let start = |servers: &mut JoinSet<()>, listener: UnixListener| {
         let stop = cancel.child_token();
-        servers.spawn(secure::http(listener, router.clone(), stop.clone()));
+        servers.spawn(runtime::serve::http(listener, router.clone(), stop.clone()));
         stop
     };
     let mut current = start(&mut servers, listener);
@@ -104,7 +104,7 @@ pub async fn serve(
 }
 
 /// Installs the CNI configuration once the daemon is ready, since that makes the node Ready, and keeps it in place.
-pub async fn conflist(flags: Arc<Flags>, readiness: Readiness, cancel: CancellationToken) {
+pub(crate) async fn conflist(flags: Arc<Flags>, readiness: Readiness, cancel: CancellationToken) {
     if flags.non_primary_cni_mode {
         // With it, the runtime or Multus could take Weir for the primary network.
         remove_conflist(&flags);

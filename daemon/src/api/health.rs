@@ -18,7 +18,7 @@ use tokio::net::{TcpListener, UnixStream};
 
 use crate::api::readiness::Readiness;
 use crate::base::flags::Flags;
-use crate::gateway::Counters;
+use crate::routing::Counters;
 use crate::telemetry::metrics::Metrics;
 
 /// How long the CNI socket may take to answer, on a node that is short of CPU.
@@ -26,24 +26,19 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The state shared by the handlers.
 #[derive(Clone)]
-pub struct Health {
+pub(crate) struct Health {
     /// The CNI socket.
-    pub socket: PathBuf,
+    pub(crate) socket: PathBuf,
     /// Whether an ADD could succeed.
-    pub readiness: Readiness,
+    pub(crate) readiness: Readiness,
     /// Metrics, when they are served.
-    pub metrics: Option<Arc<Metrics>>,
+    pub(crate) metrics: Option<Arc<Metrics>>,
     /// Counters that are read when metrics are asked for.
-    pub counters: Arc<Counters>,
-}
-
-/// The routes.
-pub fn router(health: Health) -> Router {
-    probes(health.clone()).merge(figures(health))
+    pub(crate) counters: Arc<Counters>,
 }
 
 /// The routes for kubelet probes.
-pub fn probes(health: Health) -> Router {
+pub(crate) fn probes(health: Health) -> Router {
     Router::new()
         .route("/healthz", get(live))
         .route("/livez", get(live))
@@ -52,7 +47,7 @@ pub fn probes(health: Health) -> Router {
 }
 
 /// The metrics route.
-pub fn figures(health: Health) -> Router {
+pub(crate) fn figures(health: Health) -> Router {
     Router::new().route("/metrics", get(metrics)).with_state(health)
 }
 
@@ -109,7 +104,7 @@ fn unavailable(text: String) -> Response {
 }
 
 /// Where to listen: everywhere, or on the pod's own addresses.
-pub fn addresses(flags: &Flags, port: u16) -> Vec<SocketAddr> {
+pub(crate) fn addresses(flags: &Flags, port: u16) -> Vec<SocketAddr> {
     let local = flags.env.enable_bind_local_ip.as_deref().map(crds::spelling::switch) == Some(Ok(true));
     let own: Vec<IpAddr> = flags
         .env
@@ -128,7 +123,7 @@ pub fn addresses(flags: &Flags, port: u16) -> Vec<SocketAddr> {
 ///
 /// # Errors
 /// As `bind`.
-pub async fn or_ipv4<T, F>(address: SocketAddr, bind: impl Fn(SocketAddr) -> F) -> std::io::Result<T>
+pub(crate) async fn or_ipv4<T, F>(address: SocketAddr, bind: impl Fn(SocketAddr) -> F) -> std::io::Result<T>
 where
     F: Future<Output = std::io::Result<T>>,
 {
@@ -144,7 +139,7 @@ where
 ///
 /// # Errors
 /// If the port is taken.
-pub async fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
+pub(crate) async fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
     or_ipv4(address, TcpListener::bind).await
 }
 

@@ -1,8 +1,8 @@
 //! What the daemon serves: the CNI socket, health checks, metrics and diagnostics.
 
-pub mod conncheck;
-pub mod diagnostics;
-pub mod file_guard;
-pub mod health;
+pub(crate) mod conncheck;
+pub(crate) mod diagnostics;
+pub(crate) mod file_guard;
+pub(crate) mod health;
 pub mod readiness;
-pub mod server;
+pub(crate) mod server;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use crate::kube::{Cluster, Unknown};
-use crate::node::daemons::Daemons;
 use crate::node::init::{NodeStatus, StepError};
+use crate::node::ovn::daemons::Daemons;
 use crate::ovs::{BR_INT, Ovs};
 
 /// Checks everything that an ADD needs. Cheap to clone.
@@ -101,7 +101,7 @@ fn unloaded(unknown: &[Unknown]) -> Option<StepError> {
 }
 
 /// The remedy for forbidden kinds.
-pub fn permit(kinds: &[&str]) -> String {
+pub(crate) fn permit(kinds: &[&str]) -> String {
     let resources = kinds.iter().map(|kind| if *kind == "own-node" { "nodes" } else { kind });
     let resources = resources.collect::<Vec<_>>().join(", ");
     format!("allow the daemon's ClusterRole (system:kube-ovn-cni) to get, list and watch {resources}")

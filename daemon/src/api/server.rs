@@ -12,8 +12,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use cni::api::{
-    ADD_PATH, CHECK_PATH, CheckRequest, CniRequest, CniResponse, DEL_PATH, GC_PATH, GcRequest, STATUS_PATH,
-    StatusResponse,
+    ADD_PATH, CHECK_PATH, CheckRequest, CniRequest, DEL_PATH, GC_PATH, GcRequest, STATUS_PATH, StatusResponse,
 };
 use cni::error::code;
 use serde::Serialize;
@@ -26,17 +25,17 @@ use crate::pod::plug::{PlugError, Plugger, Stage};
 
 /// The state shared by the handlers.
 #[derive(Clone)]
-pub struct Api {
+pub(crate) struct Api {
     /// Does the work.
-    pub plugger: Arc<Plugger>,
+    pub(crate) plugger: Arc<Plugger>,
     /// Whether an ADD could succeed now.
-    pub readiness: Readiness,
+    pub(crate) readiness: Readiness,
     /// The diagnostics change feed.
-    pub changes: Changes,
+    pub(crate) changes: Changes,
 }
 
 /// The routes.
-pub fn router(api: Api) -> Router {
+pub(crate) fn router(api: Api) -> Router {
     Router::new()
         .route(ADD_PATH, post(add))
         .route(DEL_PATH, post(del))
@@ -213,9 +212,4 @@ async fn status(State(api): State<Api>) -> Response {
         remedy: first.remedy.clone(),
     };
     reply(503, &response)
-}
-
-/// An error answer for a path that does not exist, in the API's own shape.
-pub async fn not_found() -> Response {
-    reply(404, &CniResponse::failure("no such call"))
 }

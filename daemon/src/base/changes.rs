@@ -24,7 +24,7 @@ impl Default for Changes {
 
 impl Changes {
     /// Publishes a change. `details` must be a JSON object.
-    pub fn say(&self, change: &str, details: Value) {
+    pub(crate) fn say(&self, change: &str, details: Value) {
         if self.sender.receiver_count() == 0 {
             return;
         }

@@ -3,19 +3,22 @@
 //! Every Kube-OVN and klog flag is accepted, in Go syntax (`--flag=value`, `--flag value`, `--bool`,
 //! `--bool=false`). [`Flags::without_effect`] reports flags that are set but not implemented.
 
-mod options;
+mod features;
 mod proxy;
 mod values;
 
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use anyhow::Context;
 use clap::Parser;
+use ovsdb::Endpoint;
 
-pub use options::Options;
-pub use proxy::ProxyFlags;
-pub use values::{Addresses, NetworkType, Ports};
-use values::{go_bool, parse_addresses, parse_ports};
+pub(crate) use features::FeatureFlags;
+pub(crate) use proxy::ProxyFlags;
+pub use values::NetworkType;
+pub(crate) use values::{Addresses, Ports};
+use values::{GoSwitch, go_bool, parse_addresses, parse_filter, parse_ports};
 
 /// All flags, with Kube-OVN's names and defaults.
 #[derive(Clone, Debug, Parser)]
@@ -27,7 +30,7 @@ use values::{go_bool, parse_addresses, parse_ports};
 )]
 pub struct Flags {
     /// Install the CNI plugins, enable IP forwarding and exit.
-    #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, go_switch = false)]
     pub install_cni_config: bool,
     /// Directory from which the container runtime reads CNI configuration.
     #[arg(long, default_value = "/etc/cni/net.d")]
@@ -45,7 +48,7 @@ pub struct Flags {
     #[arg(long, default_value = "")]
     pub iface: String,
     /// Allow /32 and /128 addresses as tunnel source.
-    #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, go_switch = false)]
     pub host_tunnel_src: bool,
     /// Bridge that carries tunnels with the userspace datapath.
     #[arg(long, default_value = "br-phy")]
@@ -57,10 +60,10 @@ pub struct Flags {
     #[arg(long, value_enum, default_value = "geneve")]
     pub network_type: NetworkType,
     /// Enable UDP checksums on tunnel packets.
-    #[arg(long, value_parser = go_bool, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, go_switch = true)]
     pub encap_checksum: bool,
     /// Mirror all pod traffic.
-    #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, go_switch = false)]
     pub enable_mirror: bool,
     /// Interface that receives the mirrored traffic.
     #[arg(long, default_value = "mirror0")]
@@ -96,13 +99,13 @@ pub struct Flags {
     #[arg(long, default_value = "external")]
     pub external_gateway_switch: String,
     /// Serve profiling endpoints (not implemented).
-    #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, go_switch = false)]
     pub enable_pprof: bool,
     /// Port for metrics and health checks.
     #[arg(long, default_value_t = 10665)]
     pub pprof_port: u16,
     /// Serve metrics over HTTPS with authentication.
-    #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, go_switch = false)]
     pub secure_serving: bool,
     /// Minimum TLS version.
     #[arg(long, default_value = "")]
@@ -114,22 +117,22 @@ pub struct Flags {
     #[arg(long, value_delimiter = ',')]
     pub tls_cipher_suites: Vec<String>,
     /// Serve metrics.
-    #[arg(long, value_parser = go_bool, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, go_switch = true)]
     pub enable_metrics: bool,
     /// Enable MAC learning fallback on provider bridges.
-    #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, go_switch = false)]
     pub mac_learning_fallback: bool,
     /// Detect IP conflicts by ARP before attaching a pod to an underlay subnet, and before a Service gets an address.
-    #[arg(long, value_parser = go_bool, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, go_switch = true)]
     pub enable_arp_detect_ip_conflict: bool,
     /// Create pod ports before their CNI ADD arrives (Weir only).
-    #[arg(long, value_parser = go_bool, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, go_switch = true)]
     pub prepare_ports: bool,
     /// Root directory of the kubelet.
     #[arg(long, default_value = "/var/lib/kubelet")]
     pub kubelet_dir: PathBuf,
     /// Run TCP and UDP echo listeners for connectivity checks.
-    #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, go_switch = false)]
     pub enable_verbose_conn_check: bool,
     /// TCP port of the echo listener.
     #[arg(long, default_value_t = 8100)]
@@ -138,16 +141,16 @@ pub struct Flags {
     #[arg(long, default_value_t = 8101)]
     pub udp_conn_check_port: u16,
     /// Proxy kubelet probes and HTTP hooks to pods in custom VPCs. Turn it off only for a kernel without `xt_NFQUEUE` (Kube-OVN: false).
-    #[arg(long, value_parser = go_bool, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, go_switch = true)]
     pub enable_tproxy: bool,
     /// Maximum number of concurrent ovs-vsctl processes (no effect).
     #[arg(long, default_value_t = 100)]
     pub ovs_vsctl_concurrency: u32,
     /// Take part in the encryption of tunnels with IPsec; the chart's `ipsec.enabled` sets it.
-    #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, go_switch = false)]
     pub enable_ovn_ipsec: bool,
     /// Must be false: ovn-central signs the IPsec certificates.
-    #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, go_switch = false)]
     pub cert_manager_ipsec_cert: bool,
     /// Name of the cert-manager issuer for IPsec certificates.
     #[arg(long, default_value = "kube-ovn")]
@@ -156,13 +159,13 @@ pub struct Flags {
     #[arg(long, default_value_t = 63_072_000)]
     pub ovn_ipsec_cert_duration: u64,
     /// Disable TX checksum offload on the VXLAN device.
-    #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, go_switch = false)]
     pub set_vxlan_tx_off: bool,
     /// Permissions of log files, in octal.
     #[arg(long, default_value = "640")]
     pub log_perm: String,
     /// Run as a secondary CNI; another plugin provides the cluster network.
-    #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, go_switch = false)]
     pub non_primary_cni_mode: bool,
 
     /// Comma-separated IPs of the node-local DNS cache; pod traffic to them is not masqueraded.
@@ -175,20 +178,20 @@ pub struct Flags {
     #[arg(long, value_parser = parse_ports, default_value = "")]
     pub refused_udp_ports: Ports,
     /// Clamp the MSS of TCP connections that leave through the tunnel interface to the pod MTU (Weir only).
-    #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, go_switch = false)]
     pub clamp_mss: bool,
     /// Serve Services on this node with nftables, so that kube-proxy is not needed (Weir only).
-    #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, go_switch = false)]
     pub kube_proxy_replacement: bool,
     /// Port on which the kube-proxy replacement answers load balancers' health checks; 0 disables it (Weir only).
     #[arg(long, default_value_t = 10256)]
     pub proxy_healthz_port: u16,
     /// Check the node, OVS and the flags, print any problems and exit, with status 1 if one is fatal (Weir only).
-    #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, go_switch = false)]
     pub check: bool,
     /// Remove Weir's rules, ipsets, routes, ports, bridges and CNI configuration from this node, move IPs back to
     /// their NICs and exit (Weir only).
-    #[arg(long, value_parser = go_bool, default_value = "false", num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(long, go_switch = false)]
     pub cleanup: bool,
 
     /// Unix socket of the JSON-RPC diagnostics API (Weir only).
@@ -205,6 +208,24 @@ pub struct Flags {
     /// klog's flags.
     #[command(flatten)]
     pub klog: Klog,
+    #[command(flatten)]
+    pub proxy: ProxyFlags,
+    #[command(flatten)]
+    pub features: FeatureFlags,
+
+    /// Log filter, such as info,daemon::pod=debug, which overrides -v. Defaults to env WEIR_LOG (Weir only).
+    #[arg(long, value_parser = parse_filter)]
+    pub log_filter: Option<String>,
+    /// Log format. Defaults to env WEIR_LOG_FORMAT, or text (Weir only).
+    #[arg(long, value_parser = ["text", "json"])]
+    pub log_format: Option<String>,
+
+    /// For ovs-ovn, after ovs-vswitchd has ended: return this address from the tunnel bridge to its NIC, and exit.
+    #[arg(long, value_name = "IP", hide = true)]
+    pub release_tunnel_nic: Option<IpAddr>,
+    /// For `weir upgrade`: only answer probes while the daemon is replaced, and create this file once that would work.
+    #[arg(long, value_name = "FILE", hide = true)]
+    pub stand_by: Option<PathBuf>,
 }
 
 /// Environment variables.
@@ -215,7 +236,7 @@ pub struct Env {
     pub node_name: Option<String>,
     /// The node name as older manifests set it.
     #[arg(long = "kube-node-name", env = "KUBE_NODE_NAME", hide = true)]
-    pub kube_node_name: Option<String>,
+    pub(crate) kube_node_name: Option<String>,
     /// Name of the daemon's own pod.
     #[arg(long = "pod-name", env = "POD_NAME", hide = true)]
     pub pod_name: Option<String>,
@@ -224,13 +245,13 @@ pub struct Env {
     pub pod_namespace: Option<String>,
     /// Primary IP of the daemon's pod, which is the node's.
     #[arg(long = "pod-ip", env = "POD_IP", hide = true)]
-    pub pod_ip: Option<String>,
+    pub(crate) pod_ip: Option<String>,
     /// All IPs of the daemon's pod, comma-separated.
     #[arg(long = "pod-ips", env = "POD_IPS", hide = true)]
-    pub pod_ips: Option<String>,
+    pub(crate) pod_ips: Option<String>,
     /// Serve metrics on `POD_IPS` only.
     #[arg(long = "enable-bind-local-ip", env = "ENABLE_BIND_LOCAL_IP", hide = true)]
-    pub enable_bind_local_ip: Option<String>,
+    pub(crate) enable_bind_local_ip: Option<String>,
 }
 
 /// klog's flags. Logs go to standard error unless `log_file` is set together with `logtostderr=false`.
@@ -238,43 +259,43 @@ pub struct Env {
 pub struct Klog {
     /// Log verbosity; 4 or more enables debug messages.
     #[arg(short = 'v', long = "v", default_value_t = 0)]
-    pub verbosity: u8,
+    pub(crate) verbosity: u8,
     /// Log to standard error only (the default).
     #[arg(long = "logtostderr", hide = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub log_to_stderr: Option<String>,
+    pub(crate) log_to_stderr: Option<String>,
     /// Log to standard error as well as to the file.
     #[arg(long = "alsologtostderr", hide = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub also_log_to_stderr: Option<String>,
+    pub(crate) also_log_to_stderr: Option<String>,
     /// Path of the log file.
     #[arg(long = "log_file", alias = "log-file", hide = true)]
-    pub log_file: Option<String>,
+    pub(crate) log_file: Option<String>,
     /// Size in megabytes at which the log file is rotated; 0 means no limit.
     #[arg(long = "log_file_max_size", alias = "log-file-max-size", hide = true)]
-    pub log_file_max_size: Option<String>,
+    pub(crate) log_file_max_size: Option<String>,
     /// Accepted for compatibility.
     #[arg(long = "log_dir", alias = "log-dir", hide = true)]
-    pub log_dir: Option<String>,
+    pub(crate) log_dir: Option<String>,
     /// Accepted for compatibility.
     #[arg(long = "log_backtrace_at", alias = "log-backtrace-at", hide = true)]
-    pub log_backtrace_at: Option<String>,
+    pub(crate) log_backtrace_at: Option<String>,
     /// Accepted for compatibility.
     #[arg(long = "stderrthreshold", hide = true)]
-    pub stderr_threshold: Option<String>,
+    pub(crate) stderr_threshold: Option<String>,
     /// Accepted for compatibility.
     #[arg(long = "vmodule", hide = true)]
-    pub vmodule: Option<String>,
+    pub(crate) vmodule: Option<String>,
     /// Accepted for compatibility.
     #[arg(long = "add_dir_header", alias = "add-dir-header", hide = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub add_dir_header: Option<String>,
+    pub(crate) add_dir_header: Option<String>,
     /// Accepted for compatibility.
     #[arg(long = "skip_headers", alias = "skip-headers", hide = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub skip_headers: Option<String>,
+    pub(crate) skip_headers: Option<String>,
     /// Accepted for compatibility.
     #[arg(long = "skip_log_headers", alias = "skip-log-headers", hide = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub skip_log_headers: Option<String>,
+    pub(crate) skip_log_headers: Option<String>,
     /// Accepted for compatibility.
     #[arg(long = "one_output", alias = "one-output", hide = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub one_output: Option<String>,
+    pub(crate) one_output: Option<String>,
 }
 
 impl Klog {
@@ -283,29 +304,29 @@ impl Klog {
     }
 
     /// Whether `--logtostderr` disables the log file.
-    pub fn only_stderr(&self) -> bool {
+    pub(crate) fn only_stderr(&self) -> bool {
         Self::is_set(&self.log_to_stderr, true)
     }
 
     /// Whether lines go to standard error.
-    pub fn to_stderr(&self) -> bool {
+    pub(crate) fn to_stderr(&self) -> bool {
         self.only_stderr() || Self::is_set(&self.also_log_to_stderr, false)
     }
 }
 
 /// A flag that is set but has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ineffective {
+pub(crate) struct Ineffective {
     /// The flag, without dashes.
-    pub flag: &'static str,
+    pub(crate) flag: &'static str,
     /// What to do about it.
-    pub remedy: &'static str,
+    pub(crate) remedy: &'static str,
 }
 
 impl Flags {
     /// The node's name: `NODE_NAME`, else `KUBE_NODE_NAME`, else the host name;
     /// in lower case, as kubelet registers it.
-    pub fn node_name(&self) -> String {
+    pub(crate) fn node_name(&self) -> String {
         let given = |name: &Option<String>| name.clone().filter(|name| !name.is_empty());
         let name = given(&self.env.node_name)
             .or_else(|| given(&self.env.kube_node_name))
@@ -314,12 +335,38 @@ impl Flags {
     }
 
     /// The endpoint of the local OVS database, in the syntax of the `ovsdb` crate.
-    pub fn ovs_endpoint(&self) -> String {
+    pub(crate) fn ovs_endpoint(&self) -> String {
         match self.ovs_socket.as_str() {
             "" => "unix:/run/openvswitch/db.sock".to_owned(),
             path if path.starts_with('/') => format!("unix:{path}"),
             endpoint => endpoint.to_owned(),
         }
+    }
+
+    /// [`Self::ovs_endpoint`], parsed.
+    pub(crate) fn ovs_endpoints(&self) -> anyhow::Result<Vec<Endpoint>> {
+        Endpoint::parse_list(&self.ovs_endpoint()).context("--ovs-socket")
+    }
+
+    /// Where ovs-vswitchd has its control socket: `OVS_RUNDIR`, else beside the database's.
+    pub(crate) fn ovs_folder(&self) -> PathBuf {
+        let beside = || {
+            let endpoint = self.ovs_endpoint();
+            let socket = Path::new(endpoint.strip_prefix("unix:").unwrap_or(&endpoint));
+            socket.parent().filter(|folder| folder.is_absolute()).map(Path::to_owned)
+        };
+        let set = std::env::var_os("OVS_RUNDIR").map(PathBuf::from);
+        set.or_else(beside).unwrap_or_else(|| PathBuf::from("/run/openvswitch"))
+    }
+
+    /// The namespace of Weir's own pods.
+    pub(crate) fn namespace(&self) -> String {
+        self.env.pod_namespace.clone().unwrap_or_else(|| "kube-system".to_owned())
+    }
+
+    /// Whether the cluster is switching from another plugin, which still serves some nodes.
+    pub(crate) fn is_switching(&self) -> bool {
+        !self.features.previous_pod_cidrs.is_empty()
     }
 
     /// The nodes' UDP ports that pods may neither reach nor take over. With IPsec, they include those of IKE.
@@ -339,12 +386,12 @@ impl Flags {
     }
 
     /// `POD_IP` as an address.
-    pub fn pod_ip(&self) -> Option<IpAddr> {
+    pub(crate) fn pod_ip(&self) -> Option<IpAddr> {
         self.env.pod_ip.as_deref()?.parse().ok()
     }
 
     /// Flags that differ from their default but have no effect in this version, each with a remedy.
-    pub fn without_effect(&self) -> Vec<Ineffective> {
+    pub(crate) fn without_effect(&self) -> Vec<Ineffective> {
         let mut found = Vec::new();
         let mut check = |set: bool, flag, remedy| {
             if set {

@@ -183,7 +183,7 @@ fn refused_ports_are_ranges_and_can_be_none() {
     assert_eq!(parse(&["--refused-tcp-ports=6641-6656,7471"]).refused_tcp(), [(6641, 6656), (7471, 7471)]);
     let encrypted = parse(&["--enable-ovn-ipsec", "--refused-udp-ports=6081"]);
     assert_eq!(encrypted.refused_udp(), [(500, 500), (4500, 4500), (4789, 4789), (6081, 6081)]);
-    let default = crate::gateway::Config::default();
+    let default = crate::routing::Config::default();
     let flags = parse(&[]);
     assert_eq!((flags.refused_tcp(), flags.refused_udp()), (default.refused_tcp, default.refused_udp));
     for junk in ["x", "0", "70000", "3-1", "1-2-3"] {

@@ -5,11 +5,11 @@ use std::sync::{Mutex, PoisonError};
 
 /// The lines last logged, by subject.
 #[derive(Debug, Default)]
-pub struct LogDedup(Mutex<BTreeMap<String, BTreeSet<String>>>);
+pub(crate) struct LogDedup(Mutex<BTreeMap<String, BTreeSet<String>>>);
 
 impl LogDedup {
     /// Records `lines` as the complete current set for `what` and returns those that were not in the previous set.
-    pub fn news(&self, what: &str, lines: impl IntoIterator<Item = String>) -> Vec<String> {
+    pub(crate) fn news(&self, what: &str, lines: impl IntoIterator<Item = String>) -> Vec<String> {
         let lines: BTreeSet<String> = lines.into_iter().collect();
         let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let before = match lines.is_empty() {

@@ -2,8 +2,8 @@
 
 pub mod changes;
 pub mod flags;
-pub mod log_dedup;
+pub(crate) mod log_dedup;
 pub mod socket;
-pub mod supervise;
+pub(crate) mod supervise;
 
 pub use ::host::failpoint;

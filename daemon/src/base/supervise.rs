@@ -10,19 +10,19 @@ use tokio::task::{Id, JoinSet};
 
 /// A set of named tasks, aborted on drop.
 #[derive(Debug, Default)]
-pub struct Tasks {
+pub(crate) struct Tasks {
     set: JoinSet<()>,
     names: HashMap<Id, (&'static str, bool)>,
 }
 
 impl Tasks {
     /// Spawns a task that must run until shutdown.
-    pub fn keep(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn keep(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         self.add(name, true, task);
     }
 
     /// Spawns a task that is allowed to finish.
-    pub fn once(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn once(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         self.add(name, false, task);
     }
 
@@ -32,7 +32,7 @@ impl Tasks {
     }
 
     /// Waits until a task panics or finishes unexpectedly.
-    pub async fn fault(&mut self) -> anyhow::Error {
+    pub(crate) async fn fault(&mut self) -> anyhow::Error {
         while let Some(ended) = self.set.join_next_with_id().await {
             let id = match &ended {
                 Ok((id, ())) => *id,
@@ -49,7 +49,7 @@ impl Tasks {
     }
 
     /// Waits for all tasks to finish. Panics have already been logged.
-    pub async fn end(&mut self) {
+    pub(crate) async fn end(&mut self) {
         while self.set.join_next().await.is_some() {}
     }
 }
@@ -58,7 +58,7 @@ impl Tasks {
 ///
 /// # Errors
 /// The failure.
-pub async fn until_end(
+pub(crate) async fn until_end(
     asked: impl Future<Output = ()>,
     servers: &mut JoinSet<std::io::Result<()>>,
     tasks: &mut Tasks,
@@ -77,7 +77,7 @@ pub async fn until_end(
 
 /// Runs a loop (`work`) and its trigger (`trigger`) as one task, so that a panic in either ends both. Returns when the
 /// loop does.
-pub async fn beside(trigger: impl Future<Output = ()>, work: impl Future<Output = ()>) {
+pub(crate) async fn beside(trigger: impl Future<Output = ()>, work: impl Future<Output = ()>) {
     let trigger = async {
         trigger.await;
         std::future::pending().await

@@ -8,9 +8,9 @@ use ipnet::IpNet;
 
 use super::Flows;
 use super::stale::Set;
-use crate::gateway::{designated, is_here, prefixes};
 use crate::kube::rules::Translation;
 use crate::kube::services::{Port, Protocol};
+use crate::routing::{designated, is_here, prefixes};
 
 #[derive(Default)]
 pub(super) struct Current {

@@ -24,7 +24,7 @@ use crate::host::hostnet::HostNet;
 use crate::host::netlink::Change;
 
 /// Polling interval for ipsets and legacy tables. One poll takes well under a millisecond.
-pub const POLL_INTERVAL: Duration = Duration::from_secs(2);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Polling interval for a legacy table that another program changes constantly.
 const BUSY_POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// Consecutive changed polls before backing off. Manual edits come in runs, and each repair counts as a change too.
@@ -58,7 +58,7 @@ pub async fn listen(host: HostNet, changes: broadcast::Sender<Change>) {
 }
 
 /// Polls the state for which the kernel sends no notifications, until cancelled.
-pub async fn look(
+pub(crate) async fn look(
     host: HostNet,
     backend: Backend,
     changes: broadcast::Sender<Change>,

@@ -68,7 +68,7 @@ impl HostNet {
     ///
     /// # Errors
     /// If the link is missing or the netlink request fails.
-    pub async fn fit_for_userspace(&self, end: &str) -> Result<()> {
+    pub(crate) async fn fit_for_userspace(&self, end: &str) -> Result<()> {
         let off = self.ethtool.tx_checksum_off(end);
         off.map_err(|source| Error::io(format!("disable checksum offload on {end}"), source))?;
         self.silence(vec![end.to_owned()]).await
@@ -78,7 +78,7 @@ impl HostNet {
     ///
     /// # Errors
     /// If the netlink request fails.
-    pub async fn silence(&self, links: Vec<String>) -> Result<()> {
+    pub(crate) async fn silence(&self, links: Vec<String>) -> Result<()> {
         let write = move || {
             for link in &links {
                 for (family, key, value) in SILENT {

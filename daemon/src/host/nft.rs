@@ -1,26 +1,97 @@
-//! Runs `nft`.
+//! Runs `nft`, and keeps single tables.
+
+use std::fmt;
+use std::net::IpAddr;
 
 use super::firewall::{NftTable, Result, Tools};
 use super::netlink::Netfilter;
 
+/// A table's family and name. It prints as `nft` writes them.
+#[derive(Clone, Copy)]
+pub(crate) struct Table {
+    pub(crate) family: &'static str,
+    pub(crate) name: &'static str,
+}
+
+impl Table {
+    pub(crate) const fn inet(name: &'static str) -> Self {
+        Self { family: "inet", name }
+    }
+
+    /// The script that replaces the table's content with `body`, whether or not the table exists.
+    pub(crate) fn script(self, body: &str) -> String {
+        format!("table {self}\ndelete table {self}\ntable {self} {{\n{body}}}\n")
+    }
+
+    /// Deletes the table, and returns whether it existed.
+    pub(crate) async fn remove(self) -> Result<bool> {
+        let exists = has_table(self.name).await?;
+        if exists {
+            apply(&format!("delete table {self}\n")).await?;
+        }
+        Ok(exists)
+    }
+}
+
+impl fmt::Display for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.family, self.name)
+    }
+}
+
+/// What should become of a table.
+pub(crate) enum Wanted {
+    /// An input is not known, so the table stays as it is.
+    Unknown,
+    Absent,
+    /// The script that replaces the table.
+    Present(String),
+}
+
 /// A table that is restored after any change by others.
-#[derive(Default)]
-pub(crate) struct KeptTable(Option<NftTable>);
+pub(crate) struct KeptTable {
+    table: Table,
+    prepared: Option<NftTable>,
+    may_exist: bool,
+}
 
 impl KeptTable {
-    /// Runs the script that replaces a table of the family `inet`, unless the table equals it. Returns whether it wrote.
-    pub(crate) async fn ensure(&mut self, name: &str, script: &str) -> anyhow::Result<bool> {
-        self.ensure_in("inet", name, script).await
+    /// An earlier process may have left the table.
+    pub(crate) fn new(table: Table) -> Self {
+        Self { table, prepared: None, may_exist: true }
     }
 
-    /// The same in any family.
-    pub(crate) async fn ensure_in(&mut self, family: &str, name: &str, script: &str) -> anyhow::Result<bool> {
-        let table = match self.0.take().filter(|table| table.script() == script) {
-            Some(table) => table,
-            None => NftTable::prepare(&format!("{family} {name}"), script.into()).await?,
+    /// Runs the script that replaces the table, unless the table equals it. Returns whether it wrote.
+    pub(crate) async fn ensure(&mut self, script: &str) -> anyhow::Result<bool> {
+        self.may_exist = true;
+        let prepared = match self.prepared.take().filter(|prepared| prepared.script() == script) {
+            Some(prepared) => prepared,
+            None => NftTable::prepare(&self.table.to_string(), script.into()).await?,
         };
-        Ok(self.0.insert(table).reconcile(&Netfilter::open()?).await?)
+        Ok(self.prepared.insert(prepared).reconcile(&Netfilter::open()?).await?)
     }
+
+    /// Writes or deletes the table. Returns whether it needs further checks, which a deleted one does not.
+    pub(crate) async fn keep(&mut self, wanted: Wanted) -> anyhow::Result<bool> {
+        match wanted {
+            Wanted::Unknown => Ok(true),
+            Wanted::Present(script) => self.ensure(&script).await.map(|_| true),
+            Wanted::Absent => {
+                if self.may_exist {
+                    self.table.remove().await?;
+                    self.may_exist = false;
+                }
+                Ok(false)
+            }
+        }
+    }
+}
+
+/// The addresses of one family as a set in a rule, or `None`, since such a set cannot be empty.
+pub(crate) fn set_of<'a>(addresses: impl IntoIterator<Item = &'a IpAddr>, ipv6: bool) -> Option<String> {
+    let texts: Vec<_> =
+        addresses.into_iter().filter(|ip| ip.is_ipv6() == ipv6).map(IpAddr::to_string).collect();
+    (!texts.is_empty()).then(|| format!("{{ {} }}", texts.join(", ")))
 }
 
 /// Runs a script as one transaction.
@@ -57,15 +128,6 @@ fn kernel_lacks_nftables() -> bool {
         refusal.and_then(|error| error.errno()),
         Some(libc::EPROTONOSUPPORT | libc::EINVAL | libc::EOPNOTSUPP)
     )
-}
-
-/// Deletes a table of the family `inet`, and returns whether it existed.
-pub(crate) async fn delete_table(name: &str) -> Result<bool> {
-    let exists = has_table(name).await?;
-    if exists {
-        apply(&format!("delete table inet {name}\n")).await?;
-    }
-    Ok(exists)
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ pub struct Cluster {
     /// IP objects labelled with this node.
     pub ips: Reflector<IpView>,
     /// IP objects of this node's pods that had to be fetched by name, such as that of a VM migrating here. Not watched.
-    pub fetched_ips: Reflector<IpView>,
+    pub(crate) fetched_ips: Reflector<IpView>,
     /// All nodes.
     pub nodes: Reflector<NodeView>,
     /// All subnets.
@@ -88,17 +88,17 @@ impl Cluster {
     }
 
     /// Kinds that have not been listed yet.
-    pub fn unknown(&self) -> Vec<Unknown> {
+    pub(crate) fn unknown(&self) -> Vec<Unknown> {
         self.all().into_iter().filter_map(AnyReflector::unknown).collect()
     }
 
     /// Kinds that the API server forbids the daemon to see.
-    pub fn forbidden(&self) -> Vec<&'static str> {
+    pub(crate) fn forbidden(&self) -> Vec<&'static str> {
         self.all().into_iter().filter_map(AnyReflector::forbidden).collect()
     }
 
     /// Wakes on every change of every kind.
-    pub fn objects(&self) -> Subscriptions {
+    pub(crate) fn objects(&self) -> Subscriptions {
         self.all().into_iter().fold(Subscriptions::default(), |objects, kind| kind.add_to(objects))
     }
 
@@ -114,18 +114,18 @@ pub(super) fn resource(group: &str, version: &str, kind: &str, plural: &str) -> 
 
 /// Names that restrict the watches.
 #[derive(Clone, Copy, Debug)]
-pub struct WatchScope<'a> {
+pub(crate) struct WatchScope<'a> {
     /// This node.
-    pub node: &'a str,
+    pub(crate) node: &'a str,
     /// Namespace of the external gateway's ConfigMap.
-    pub external_gateway_namespace: &'a str,
+    pub(crate) external_gateway_namespace: &'a str,
 }
 
 /// Name of the external gateway's ConfigMap.
 const EXTERNAL_GATEWAY_CONFIG: &str = "ovn-external-gw-config";
 
 /// Starts the watches; they run until `cancel`.
-pub fn spawn_watches(
+pub(crate) fn spawn_watches(
     client: &Client,
     scope: WatchScope<'_>,
     cluster: &Arc<Cluster>,

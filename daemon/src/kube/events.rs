@@ -21,7 +21,7 @@ use sha2::Digest;
 
 /// The type of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum EventType {
+pub(crate) enum EventType {
     /// Informational.
     Normal,
     /// Needs attention.
@@ -30,22 +30,22 @@ pub enum EventType {
 
 /// The object that an event is about.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct ObjectRef {
+pub(crate) struct ObjectRef {
     /// API version.
-    pub api_version: &'static str,
+    pub(crate) api_version: &'static str,
     /// Kind.
-    pub kind: &'static str,
+    pub(crate) kind: &'static str,
     /// Namespace; empty for cluster objects.
-    pub namespace: String,
+    pub(crate) namespace: String,
     /// Name.
-    pub name: String,
+    pub(crate) name: String,
     /// UID, if known.
-    pub uid: String,
+    pub(crate) uid: String,
 }
 
 impl ObjectRef {
     /// A pod.
-    pub fn pod(namespace: &str, name: &str, uid: &str) -> Self {
+    pub(crate) fn pod(namespace: &str, name: &str, uid: &str) -> Self {
         Self {
             api_version: "v1",
             kind: "Pod",
@@ -56,12 +56,12 @@ impl ObjectRef {
     }
 
     /// A Service.
-    pub fn service(namespace: &str, name: &str, uid: &str) -> Self {
+    pub(crate) fn service(namespace: &str, name: &str, uid: &str) -> Self {
         Self { kind: "Service", ..Self::pod(namespace, name, uid) }
     }
 
     /// A node.
-    pub fn node(name: &str, uid: &str) -> Self {
+    pub(crate) fn node(name: &str, uid: &str) -> Self {
         Self { api_version: "v1", kind: "Node", namespace: String::new(), name: name.into(), uid: uid.into() }
     }
 }
@@ -105,12 +105,18 @@ impl Recorder {
     }
 
     /// Records an event.
-    pub fn record(&self, object: ObjectRef, kind: EventType, reason: &'static str, message: String) {
+    pub(crate) fn record(&self, object: ObjectRef, kind: EventType, reason: &'static str, message: String) {
         self.enqueue(Occurrence { object, kind, reason, message, cluster_wide: false });
     }
 
     /// Records an event that every node reports, as a single Event without a source host.
-    pub fn record_once(&self, object: ObjectRef, kind: EventType, reason: &'static str, message: String) {
+    pub(crate) fn record_once(
+        &self,
+        object: ObjectRef,
+        kind: EventType,
+        reason: &'static str,
+        message: String,
+    ) {
         self.enqueue(Occurrence { object, kind, reason, message, cluster_wide: true });
     }
 
@@ -129,7 +135,7 @@ impl Recorder {
     }
 
     /// Number of events dropped by the rate limit or a full queue.
-    pub fn dropped(&self) -> u64 {
+    pub(crate) fn dropped(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
     }
 }

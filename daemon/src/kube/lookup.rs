@@ -28,7 +28,7 @@ pub struct FoundPod {
     /// Node that it is bound to; empty while it is not.
     pub node: String,
     /// It uses the node's own network.
-    pub host_network: bool,
+    pub(crate) host_network: bool,
 }
 
 /// Asks for single pods and their IP objects.

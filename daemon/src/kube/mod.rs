@@ -37,24 +37,23 @@ mod watched;
 
 pub use client::client;
 pub(crate) use client::{is_reachable, load_config};
-pub use cluster::{Cluster, WatchScope, spawn_watches};
-pub use events::{EventSink, EventType, ObjectRef, Recorder};
-pub use lookup::{FoundPod, PodLookup};
-pub use northd::NorthdView;
+pub use cluster::Cluster;
+pub(crate) use cluster::{WatchScope, spawn_watches};
+pub use events::{EventSink, Recorder};
+pub(crate) use events::{EventType, ObjectRef};
+pub(crate) use lookup::{FoundPod, PodLookup};
+pub(crate) use northd::NorthdView;
 pub(crate) use patch::patch_node_annotation;
 pub(crate) use patch::report_bgp;
-pub use patch::{KubeError, annotate_node, annotate_pod, label_node, ovn_eip_ready, set_network_unavailable};
-pub use probes::{Probe, ProbeRequest};
+pub(crate) use patch::{annotate_node, annotate_pod, label_node, ovn_eip_ready, set_network_unavailable};
+pub(crate) use probes::{Probe, ProbeRequest};
 pub use projection::Projection;
-pub use reflect::{Reflector, Snapshot, Unknown, WatchStatus};
-pub use subscriptions::Subscriptions;
+pub(crate) use reflect::{Reflector, Snapshot, Unknown};
+pub(crate) use subscriptions::Subscriptions;
 pub use underlay::{
     ExternalGatewayView, OvnEipView, OwnNodeView, ProviderNetworkView, ServiceView, VlanView,
 };
-pub use views::{
-    Acceptance, BANDWIDTH, IpView, NatPolicyRule, NodeView, Pinning, PodKey, PodView, ServiceCidrView,
-    SubnetView, UnavailableCondition, is_ovn_provider, node_networks,
+pub(crate) use views::{
+    Acceptance, BANDWIDTH, NatPolicyRule, Pinning, PodKey, ServiceCidrView, is_ovn_provider, node_networks,
 };
-
-#[doc(hidden)]
-pub use crate::compat::in_kube::*;
+pub use views::{IpView, NodeView, PodView, SubnetView};

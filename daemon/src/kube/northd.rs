@@ -10,9 +10,9 @@ use super::views::named;
 
 /// The ConfigMap `ovn-databases`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NorthdView {
+pub(crate) struct NorthdView {
     /// `SB_Global options:northd_internal_version`; empty until it is published.
-    pub version: String,
+    pub(crate) version: String,
 }
 
 impl NorthdView {

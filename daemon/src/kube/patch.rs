@@ -27,7 +27,12 @@ impl KubeError {
 ///
 /// # Errors
 /// If the request fails.
-pub async fn annotate_node(client: &Client, node: &str, key: &str, value: &str) -> Result<(), KubeError> {
+pub(crate) async fn annotate_node(
+    client: &Client,
+    node: &str,
+    key: &str,
+    value: &str,
+) -> Result<(), KubeError> {
     patch_node_annotation(client, node, key, Some(value)).await
 }
 
@@ -50,7 +55,7 @@ pub(crate) async fn patch_node_annotation(
 ///
 /// # Errors
 /// If the request fails.
-pub async fn label_node(
+pub(crate) async fn label_node(
     client: &Client,
     node: &str,
     labels: &BTreeMap<String, Option<String>>,
@@ -67,7 +72,7 @@ pub async fn label_node(
 ///
 /// # Errors
 /// If the request fails.
-pub async fn ovn_eip_ready(client: &Client, name: &str, uid: &str) -> Result<(), KubeError> {
+pub(crate) async fn ovn_eip_ready(client: &Client, name: &str, uid: &str) -> Result<(), KubeError> {
     let patch = json!({"metadata": {"uid": uid}, "status": {"ready": true}});
     let resource = super::cluster::resource(crds::GROUP, "v1", "OvnEip", "ovn-eips");
     Api::<kube::core::DynamicObject>::all_with(client.clone(), &resource)
@@ -81,7 +86,7 @@ pub async fn ovn_eip_ready(client: &Client, name: &str, uid: &str) -> Result<(),
 ///
 /// # Errors
 /// If the request fails.
-pub async fn annotate_pod(
+pub(crate) async fn annotate_pod(
     client: &Client,
     namespace: &str,
     pod: &str,
@@ -100,7 +105,7 @@ pub async fn annotate_pod(
 ///
 /// # Errors
 /// If the request fails.
-pub async fn set_network_unavailable(
+pub(crate) async fn set_network_unavailable(
     client: &Client,
     node: &str,
     unavailable: bool,

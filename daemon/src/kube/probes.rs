@@ -38,7 +38,7 @@ pub enum ProbeRequest {
 
 impl ProbeRequest {
     /// An HTTP request in the form that is compared.
-    pub fn http<'a>(path: &str, headers: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
+    pub(crate) fn http<'a>(path: &str, headers: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         let mut headers: Vec<_> = headers
             .into_iter()
             .map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned()))

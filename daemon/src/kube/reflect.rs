@@ -25,16 +25,16 @@ use super::watched::{Watched, projecting};
 #[derive(Debug)]
 pub struct Snapshot<T: Projection> {
     /// The objects.
-    pub objects: Arc<BTreeMap<T::Key, Arc<T>>>,
+    pub(crate) objects: Arc<BTreeMap<T::Key, Arc<T>>>,
     /// The first list is complete, or the kind does not exist. Only then does a missing object count as deleted.
-    pub synced: bool,
+    pub(crate) synced: bool,
     /// RBAC denies access to the kind. Nothing waits for it, and none of its objects count as deleted.
-    pub denied: bool,
+    pub(crate) denied: bool,
 }
 
 impl<T: Projection> Snapshot<T> {
     /// Whether the kind is synced or denied, so that waiting is pointless.
-    pub fn settled(&self) -> bool {
+    pub(crate) fn settled(&self) -> bool {
         self.synced || self.denied
     }
 }
@@ -57,19 +57,19 @@ pub struct WatchStatus {
     /// Plural name of the kind.
     pub kind: &'static str,
     /// The first list is complete.
-    pub synced: bool,
+    pub(crate) synced: bool,
     /// Status with which the API server refuses the kind now (403, 404).
     pub refused: Option<u16>,
     /// Objects held.
-    pub objects: usize,
+    pub(crate) objects: usize,
     /// Hash over keys and content: equal on two daemons that see the same.
-    pub checksum: String,
+    pub(crate) checksum: String,
     /// Seconds since the last event or bookmark.
-    pub age_seconds: Option<u64>,
+    pub(crate) age_seconds: Option<u64>,
     /// Objects that could not be decoded.
-    pub undecodable: u64,
+    pub(crate) undecodable: u64,
     /// Times the watch broke.
-    pub breaks: u64,
+    pub(crate) breaks: u64,
 }
 
 /// The current objects of one kind, and a wake-up when they change.
@@ -98,7 +98,7 @@ struct Meter {
 
 /// A kind that has not been listed yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Unknown {
+pub(crate) struct Unknown {
     /// Plural name of the kind.
     pub kind: &'static str,
     /// Status with which the API server refuses it.

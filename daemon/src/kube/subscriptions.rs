@@ -3,14 +3,12 @@
 use futures::future::{BoxFuture, select_all};
 use tokio::sync::watch;
 
-use super::{Projection, Snapshot};
-
 trait Source: Send {
     fn mark_unchanged(&mut self);
     fn changed(&mut self) -> BoxFuture<'_, bool>;
 }
 
-impl<T: Projection> Source for watch::Receiver<Snapshot<T>> {
+impl<T: Send + Sync> Source for watch::Receiver<T> {
     fn mark_unchanged(&mut self) {
         watch::Receiver::mark_unchanged(self);
     }
@@ -22,23 +20,23 @@ impl<T: Projection> Source for watch::Receiver<Snapshot<T>> {
 
 /// The kinds that a loop is subscribed to.
 #[derive(Default)]
-pub struct Subscriptions(Vec<Box<dyn Source>>);
+pub(crate) struct Subscriptions(Vec<Box<dyn Source>>);
 
 impl Subscriptions {
-    /// Adds a kind.
+    /// Adds a kind, or any other watched value.
     #[must_use]
-    pub fn and<T: Projection>(mut self, kind: watch::Receiver<Snapshot<T>>) -> Self {
+    pub(crate) fn and<T: Send + Sync + 'static>(mut self, kind: watch::Receiver<T>) -> Self {
         self.0.push(Box::new(kind));
         self
     }
 
     /// Marks all changes so far as seen.
-    pub fn mark_unchanged(&mut self) {
+    pub(crate) fn mark_unchanged(&mut self) {
         self.0.iter_mut().for_each(|kind| kind.mark_unchanged());
     }
 
     /// Waits for any object to change. Returns `false` if the watches have stopped.
-    pub async fn changed(&mut self) -> bool {
+    pub(crate) async fn changed(&mut self) -> bool {
         if self.0.is_empty() {
             return std::future::pending().await;
         }

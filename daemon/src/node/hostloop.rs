@@ -13,13 +13,12 @@ use tokio_util::sync::CancellationToken;
 use crate::base::changes::Changes;
 use crate::base::flags::Flags;
 use crate::base::supervise;
-use crate::gateway::{Clamp, Config, Counters, DefaultVpcTracker, Gateway, Inputs, JoinInput, Objects};
 use crate::host::drift;
 use crate::host::firewall::Tools;
 use crate::host::install::{enable_forwarding, loosen_reverse_path};
 use crate::host::netlink::{self, ALL_LINKS, Change, MAIN_TABLE, Route, waiting};
 use crate::host::sys::SysctlOutcome;
-use crate::kube::{Cluster, EventType, IpView, NodeView, ObjectRef, PodView, Snapshot, SubnetView};
+use crate::kube::{EventType, IpView, NodeView, ObjectRef, PodView, Snapshot, SubnetView};
 use crate::node::api_path::ApiPath;
 use crate::node::api_path::routes::RouteGuard;
 use crate::node::init::{Join, NodeStatus};
@@ -27,6 +26,7 @@ use crate::node::other_plugin::OtherPlugin;
 use crate::node::pause;
 use crate::ovs::OVN0;
 use crate::pod::plug::Plugger;
+use crate::routing::{Clamp, Config, Counters, DefaultVpcTracker, Gateway, Inputs, JoinInput, Objects};
 
 /// The resync interval.
 const RESYNC: Duration = Duration::from_secs(60);
@@ -41,28 +41,33 @@ const HINTS: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_secs(3);
 
 /// The host reconciler.
-pub struct HostLoop {
+pub(crate) struct HostLoop {
     /// Flags.
-    pub flags: Arc<Flags>,
+    pub(crate) flags: Arc<Flags>,
     /// Watched objects, the host's network.
-    pub plugger: Arc<Plugger>,
+    pub(crate) plugger: Arc<Plugger>,
     /// Changes of the host's network.
-    pub changes: broadcast::Receiver<Change>,
+    pub(crate) changes: broadcast::Receiver<Change>,
     /// Where drift polling publishes its changes.
-    pub reports: broadcast::Sender<Change>,
+    pub(crate) reports: broadcast::Sender<Change>,
     /// Set once the host state has been applied.
-    pub applied: watch::Sender<bool>,
+    pub(crate) applied: watch::Sender<bool>,
     /// The diagnostics change feed.
-    pub feed: Changes,
+    pub(crate) feed: Changes,
     /// The node's status, for the tunnel link and MTU.
-    pub status: watch::Receiver<NodeStatus>,
+    pub(crate) status: watch::Receiver<NodeStatus>,
     /// Counters to follow once their chains exist.
-    pub counters: Arc<Counters>,
+    pub(crate) counters: Arc<Counters>,
     /// Which Subnets are in the default VPC.
-    pub home: DefaultVpcTracker,
+    pub(crate) home: DefaultVpcTracker,
+    /// The pods whose replies have to be brought back.
+    pub(crate) rerouted: PodAddresses,
+    pub(crate) database_clients: PodAddresses,
+    /// The path to the API server, which no route may cut.
+    pub(crate) api_path: ApiPath,
 }
 
-/// What [`super::rerouted`] and [`super::database_clients`] publish.
+/// What [`super::rerouted`] and [`super::ovn::database_clients`] publish.
 type PodAddresses = watch::Receiver<Option<BTreeSet<ipnet::IpNet>>>;
 
 /// Subscriptions to the objects that the inputs depend on.
@@ -81,7 +86,8 @@ struct Watched {
 }
 
 impl Watched {
-    fn of(cluster: &Cluster, rerouted: PodAddresses, database_clients: PodAddresses, path: &ApiPath) -> Self {
+    fn of(host: &HostLoop) -> Self {
+        let cluster = &host.plugger.cluster;
         let any = crate::kube::Subscriptions::default()
             .and(cluster.nodes.subscribe())
             .and(cluster.subnets.subscribe())
@@ -93,9 +99,9 @@ impl Watched {
             pods: cluster.pods.subscribe(),
             ips: cluster.ips.subscribe(),
             awaits_pods: true,
-            routes: RouteGuard::new(path),
-            rerouted,
-            database_clients,
+            routes: RouteGuard::new(&host.api_path),
+            rerouted: host.rerouted.clone(),
+            database_clients: host.database_clients.clone(),
         }
     }
 
@@ -120,21 +126,8 @@ impl Watched {
 
 impl HostLoop {
     /// Runs until cancelled.
-    pub async fn run(self, cancel: CancellationToken) {
-        let none = watch::channel(Some(BTreeSet::new())).1;
-        self.run_with(none.clone(), none, Vec::new(), ApiPath::default(), cancel).await;
-    }
-
-    /// Like [`Self::run`], but also brings back the replies of rerouted pods, and keeps the path to the API open.
-    pub(crate) async fn run_with(
-        mut self,
-        rerouted: PodAddresses,
-        database_clients: PodAddresses,
-        previous_pods: Vec<ipnet::IpNet>,
-        path: ApiPath,
-        cancel: CancellationToken,
-    ) {
-        let objects = Watched::of(&self.plugger.cluster, rerouted, database_clients, &path);
+    pub(crate) async fn run(mut self, cancel: CancellationToken) {
+        let objects = Watched::of(&self);
         let mut gateway = loop {
             match Gateway::new(Tools::system(), Some(self.plugger.host.netlink.clone())).await {
                 Ok(gateway) => break gateway,
@@ -148,7 +141,7 @@ impl HostLoop {
             }
         };
         gateway.secondary = self.flags.non_primary_cni_mode;
-        gateway.previous_pods = previous_pods;
+        gateway.previous_pods = self.flags.features.previous_pod_cidrs.to_vec();
         if let Err(error) = OtherPlugin::remove_unused(&gateway).await {
             tracing::warn!(error = %error, "failed to remove the rules for another plugin's pods");
         }
@@ -161,7 +154,7 @@ impl HostLoop {
         let cluster = self.plugger.cluster.clone();
         let mut last: Option<Inputs> = None;
         let mut failing = false;
-        let mut guard = OtherPlugin::default();
+        let mut guard = OtherPlugin::new();
         let mut verified = Instant::now();
         let mut reported = BTreeSet::new();
         loop {
@@ -507,7 +500,7 @@ fn concerns(change: &Change, ovn0: Option<u32>, tables: &BTreeSet<u32>) -> bool 
 
 impl Plugger {
     /// How long no CNI call has run.
-    pub fn idle(&self) -> Duration {
+    pub(crate) fn idle(&self) -> Duration {
         if self.running.load(Ordering::Relaxed) > 0 {
             return Duration::ZERO;
         }

@@ -14,7 +14,7 @@ use crate::ovs::{Ovs, View};
 
 /// The resync interval and retry backoff of a loop.
 #[derive(Debug)]
-pub struct Pace {
+pub(crate) struct Pace {
     verify: Duration,
     first: Duration,
     last: Duration,
@@ -23,12 +23,12 @@ pub struct Pace {
 
 impl Pace {
     /// Resyncs every `verify`, and retries a failed pass after a delay that doubles from `first` to `last`.
-    pub fn new(verify: Duration, first: Duration, last: Duration) -> Self {
+    pub(crate) fn new(verify: Duration, first: Duration, last: Duration) -> Self {
         Self { verify, first, last, retry: first }
     }
 
     /// The delay after a pass that succeeded (`ok`) or failed.
-    pub fn after(&mut self, ok: bool) -> Duration {
+    pub(crate) fn after(&mut self, ok: bool) -> Duration {
         if ok {
             self.retry = self.first;
             return self.verify;
@@ -39,9 +39,9 @@ impl Pace {
 }
 
 /// Decides when a loop runs its next pass.
-pub struct Scheduler {
+pub(crate) struct Scheduler {
     /// Kinds that it follows.
-    pub objects: Subscriptions,
+    pub(crate) objects: Subscriptions,
     views: watch::Receiver<View>,
     changes: broadcast::Receiver<Change>,
     pace: Pace,
@@ -50,7 +50,7 @@ pub struct Scheduler {
 
 impl Scheduler {
     /// A scheduler triggered by `objects`, `ovs` and kernel `changes`, until `cancel`.
-    pub fn new(
+    pub(crate) fn new(
         objects: Subscriptions,
         ovs: &Ovs,
         changes: broadcast::Receiver<Change>,
@@ -61,7 +61,7 @@ impl Scheduler {
     }
 
     /// Runs a pass that covers all pending events. Returns whether it succeeded, or `None` if it was cancelled.
-    pub async fn pass(&mut self, pass: impl Future<Output = bool>) -> Option<bool> {
+    pub(crate) async fn pass(&mut self, pass: impl Future<Output = bool>) -> Option<bool> {
         self.cancel.run_until_cancelled(super::pause::wait()).await?;
         self.objects.mark_unchanged();
         waiting(&mut self.changes).for_each(drop);
@@ -69,13 +69,13 @@ impl Scheduler {
     }
 
     /// The current OVS view.
-    pub fn view(&self) -> View {
+    pub(crate) fn view(&self) -> View {
         self.views.borrow().clone()
     }
 
     /// Waits for the next trigger: an object change, a view that `has_changed`, a host change that `concerns` the loop,
     /// `other`, or the timer. Returns `false` on shutdown.
-    pub async fn wait(
+    pub(crate) async fn wait(
         &mut self,
         ok: bool,
         has_changed: impl Fn(&View) -> bool,

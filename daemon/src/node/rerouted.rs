@@ -7,9 +7,9 @@ use std::time::Duration;
 use ipnet::IpNet;
 use tokio::sync::watch;
 
-use crate::gateway::prefixes;
 use crate::kube::Cluster;
 use crate::kube::rules::RuleWatches;
+use crate::routing::prefixes;
 
 const DEBOUNCE: Duration = Duration::from_millis(100);
 

@@ -33,8 +33,8 @@ impl Drops {
 
 /// The meters that exist.
 pub(crate) struct Meters {
-    pub rates: ByMeter,
-    pub bursts: ByMeter,
+    pub(crate) rates: ByMeter,
+    pub(crate) bursts: ByMeter,
 }
 
 impl Meters {
@@ -72,10 +72,10 @@ fn of_bands(dump: &str, meter_label: &str, label: &str) -> ByMeter {
 
 /// A flow of ovn-controller that sends it packets through a meter, as `ovs-ofctl` prints it.
 pub(crate) struct MeteredFlow<'a> {
-    pub line: &'a str,
+    pub(crate) line: &'a str,
     cookie: &'a str,
-    pub datapath: &'a str,
-    pub meter: u32,
+    pub(crate) datapath: &'a str,
+    pub(crate) meter: u32,
 }
 
 impl<'a> MeteredFlow<'a> {

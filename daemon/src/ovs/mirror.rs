@@ -10,11 +10,11 @@ use super::plan::PlanError;
 use super::view::View;
 
 /// Name of the mirror.
-pub const NAME: &str = "m0";
+pub(crate) const NAME: &str = "m0";
 
 /// What is mirrored.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Selection<'a> {
+pub(crate) enum Selection<'a> {
     /// Everything on the bridge.
     All,
     /// Traffic to selected ports.
@@ -30,7 +30,7 @@ pub enum Selection<'a> {
 ///
 /// # Errors
 /// If the bridge is missing.
-pub fn ensure(
+pub(crate) fn ensure(
     view: &View,
     bridge: &str,
     output: &str,
@@ -93,7 +93,7 @@ pub fn ensure(
 }
 
 /// Removes the mirror, unless it has a different output port and so belongs to someone else.
-pub fn remove(view: &View, bridge: &str, output: &str) -> Vec<Operation> {
+pub(crate) fn remove(view: &View, bridge: &str, output: &str) -> Vec<Operation> {
     let (Some(row), Some(output)) = (view.bridge(bridge), view.port(output).map(|port| port.uuid)) else {
         return Vec::new();
     };

@@ -6,7 +6,7 @@
 pub(crate) mod conntrack;
 mod goal;
 pub(crate) mod meters;
-pub mod mirror;
+pub(crate) mod mirror;
 pub(crate) mod ofctl;
 pub mod openflow;
 pub mod plan;
@@ -26,9 +26,10 @@ use tokio::sync::{oneshot, watch};
 
 use crate::telemetry::metrics::Metrics;
 
+pub(crate) use plan::PlanError;
 #[cfg(test)]
 pub(crate) use plan::tests::database as test_database;
-pub use plan::{BridgeSpec, PlanError, PortSpec};
+pub use plan::{BridgeSpec, PortSpec};
 pub use qos::{Discipline, PortQos};
 pub use view::{Installed, Interface, View};
 
@@ -36,7 +37,7 @@ pub use view::{Installed, Interface, View};
 pub const BR_INT: &str = "br-int";
 
 /// The node's interface in the join subnet.
-pub const OVN0: &str = "ovn0";
+pub(crate) const OVN0: &str = "ovn0";
 
 /// How long a change waits for the database: longer than an OVS restart, shorter than a runtime's CNI timeout.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -163,9 +164,7 @@ impl Ovs {
                     Event::Reply { tag, result } => replies.settle(tag, result),
                     Event::SchemaChanged { schema, present, absent } => {
                         tracing::warn!(schema = %schema.version, ?present, ?absent, "the OVS database's schema changed");
-                    }
-                    // No lock is requested.
-                    Event::Lock { .. } => {}
+                    } // No lock is requested.
                 }
             }
             // Fail the transactions that are still pending.
@@ -176,7 +175,7 @@ impl Ovs {
 
     /// Records transaction latencies in `metrics`.
     #[must_use]
-    pub fn measured(mut self, metrics: Arc<Metrics>) -> Self {
+    pub(crate) fn measured(mut self, metrics: Arc<Metrics>) -> Self {
         self.metrics = Some(metrics);
         self
     }
@@ -192,7 +191,7 @@ impl Ovs {
     }
 
     /// State of the session, for diagnostics.
-    pub fn session_state(&self) -> ovsdb::SessionState {
+    pub(crate) fn session_state(&self) -> ovsdb::SessionState {
         self.session.state()
     }
 
@@ -247,7 +246,7 @@ impl Ovs {
     ///
     /// # Errors
     /// If the database refuses.
-    pub async fn forget_port(&self, port: &str) -> Result<bool, OvsError> {
+    pub(crate) async fn forget_port(&self, port: &str) -> Result<bool, OvsError> {
         self.apply(|view| Ok(plan::forget_port(view, port))).await?;
         Ok(self.applied().await)
     }

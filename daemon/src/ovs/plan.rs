@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use ovsdb::{Atom, AtomMap, Operation, Row, Uuid, Value};
 
 use super::qos::{self, PortQos};
+pub(crate) use super::root::forget_bridge_ids;
 pub use super::root::{
-    and_apply, ask_for_applying, delete_root_external_ids, edit_root_external_ids, forget_bridge_ids,
-    set_root_external_ids,
+    and_apply, ask_for_applying, delete_root_external_ids, edit_root_external_ids, set_root_external_ids,
 };
 use super::view::View;
 
@@ -296,7 +296,7 @@ pub fn remove_port(view: &View, name: &str) -> Vec<Operation> {
 }
 
 /// Removes a port such that [`super::Ovs::applied`] waits for ovs-vswitchd to release its device.
-pub fn forget_port(view: &View, name: &str) -> Vec<Operation> {
+pub(crate) fn forget_port(view: &View, name: &str) -> Vec<Operation> {
     let mut operations = remove_port(view, name);
     if !operations.is_empty() {
         operations.extend(ask_for_applying(view));

@@ -11,9 +11,9 @@ use super::goal;
 use super::view::{Interface, View};
 
 /// The QoS type for shaping.
-pub const HTB: &str = "linux-htb";
+pub(crate) const HTB: &str = "linux-htb";
 /// The QoS type for delay and loss.
-pub const NETEM: &str = "linux-netem";
+pub(crate) const NETEM: &str = "linux-netem";
 
 /// Limits of one port, in the units of the columns.
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]
@@ -194,12 +194,12 @@ fn is_legacy(queue: &Row) -> bool {
 }
 
 /// Sets the limits of an existing port.
-pub fn set(view: &View, name: &str, wanted: &PortQos) -> Vec<Operation> {
+pub(crate) fn set(view: &View, name: &str, wanted: &PortQos) -> Vec<Operation> {
     write(view, name, wanted, None)
 }
 
 /// Writes the intermediate limits `first` and records `wanted`, which [`of`] returns until the next [`set`].
-pub fn set_first(view: &View, name: &str, first: &PortQos, wanted: &PortQos) -> Vec<Operation> {
+pub(crate) fn set_first(view: &View, name: &str, first: &PortQos, wanted: &PortQos) -> Vec<Operation> {
     write(view, name, first, Some(wanted))
 }
 
@@ -417,7 +417,7 @@ fn delete(view: &View, qos: &Uuid, operations: &mut Vec<Operation>) {
 }
 
 /// Deletes pod QoS and Queue rows that nothing refers to, such as those left by a crash.
-pub fn sweep(view: &View) -> Vec<Operation> {
+pub(crate) fn sweep(view: &View) -> Vec<Operation> {
     let used: std::collections::BTreeSet<Uuid> =
         view.ports().filter_map(|port| port.get("qos")).flat_map(Value::set_uuids).collect();
     let for_a_pod = |row: &Row| {

@@ -102,7 +102,7 @@ pub fn delete_root_external_ids(view: &View, keys: &[&str]) -> Result<Vec<Operat
 }
 
 /// Removes keys from a bridge's external IDs, if the bridge exists.
-pub fn forget_bridge_ids(view: &View, name: &str, keys: &[&str]) -> Vec<Operation> {
+pub(crate) fn forget_bridge_ids(view: &View, name: &str, keys: &[&str]) -> Vec<Operation> {
     let Some(bridge) = view.bridge(name) else { return Vec::new() };
     let there = keys.iter().copied().filter(|key| bridge.map_get("external_ids", key).is_some());
     let there: Vec<&str> = there.collect();

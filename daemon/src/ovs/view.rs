@@ -123,7 +123,7 @@ impl View {
     }
 
     /// Whether the database has a column.
-    pub fn has_column(&self, table: &str, column: &str) -> bool {
+    pub(crate) fn has_column(&self, table: &str, column: &str) -> bool {
         self.replica.as_ref().is_some_and(|replica| replica.schema().column(table, column).is_some())
     }
 
@@ -134,7 +134,7 @@ impl View {
     }
 
     /// The release of ovs-vswitchd.
-    pub fn version(&self) -> Option<&str> {
+    pub(crate) fn version(&self) -> Option<&str> {
         self.root()?.get("ovs_version")?.single()?.as_str()
     }
 
@@ -154,7 +154,7 @@ impl View {
     }
 
     /// All bridges.
-    pub fn bridges(&self) -> impl Iterator<Item = &Arc<Row>> {
+    pub(crate) fn bridges(&self) -> impl Iterator<Item = &Arc<Row>> {
         self.table("Bridge").into_iter().flat_map(Table::rows)
     }
 
@@ -164,7 +164,7 @@ impl View {
     }
 
     /// The bridge that holds a port.
-    pub fn bridge_of_port(&self, port: &Uuid) -> Option<&Arc<Row>> {
+    pub(crate) fn bridge_of_port(&self, port: &Uuid) -> Option<&Arc<Row>> {
         self.bridges()
             .find(|bridge| bridge.get("ports").is_some_and(|ports| ports.set_uuids().any(|u| u == *port)))
     }
@@ -198,8 +198,13 @@ impl View {
         ports.set_uuids().filter_map(|uuid| table?.get(&uuid)?.str("name").map(str::to_owned)).collect()
     }
 
+    /// The UDP port of the tunnels that OVN is configured for.
+    pub(crate) fn tunnel_port(&self) -> u16 {
+        if self.root_external_id("ovn-encap-type") == Some("vxlan") { 4789 } else { 6081 }
+    }
+
     /// Whether `br-int` uses the userspace datapath, or will because of `ovn-bridge-datapath-type`.
-    pub fn is_userspace(&self) -> bool {
+    pub(crate) fn is_userspace(&self) -> bool {
         self.bridge(super::BR_INT).and_then(|row| row.str("datapath_type")) == Some("netdev")
             || self.root_external_id("ovn-bridge-datapath-type") == Some("netdev")
     }

@@ -12,7 +12,7 @@ use crate::pod::plug::{IF_NAME, POD_UID};
 const MARKS: [&str; 3] = ["ip_address", "allocated", "mac_address"];
 
 /// The pod of an interface, unless it was deleted or recreated.
-pub fn pod_of(interface: &Interface, pods: &Snapshot<PodView>) -> Option<Arc<PodView>> {
+pub(crate) fn pod_of(interface: &Interface, pods: &Snapshot<PodView>) -> Option<Arc<PodView>> {
     let key = PodView::key(interface.external_id("pod_namespace")?, interface.external_id("pod_name")?);
     let pod = pods.objects.get(&key)?;
     let same = interface.external_id(POD_UID).is_none_or(|uid| uid == pod.uid);
@@ -21,7 +21,7 @@ pub fn pod_of(interface: &Interface, pods: &Snapshot<PodView>) -> Option<Arc<Pod
 
 /// The provider prefix of the interface's annotations: `ovn` or `<nad>.<ns>.ovn`, followed by the interface name if
 /// the pod has the attachment more than once.
-pub fn provider_of(interface: &Interface, pod: &PodView) -> Option<String> {
+pub(crate) fn provider_of(interface: &Interface, pod: &PodView) -> Option<String> {
     let id = interface.external_id("iface-id")?;
     let suffix = interface.external_id(IF_NAME).map(|name| format!(".{name}"));
     providers(pod).find(|provider| {

@@ -15,7 +15,7 @@ pub(crate) const KEY: &str = "mirror";
 ///
 /// # Errors
 /// If OVS cannot be updated. A missing `br-int` is not an error: ovn-controller creates it.
-pub async fn pass(plugger: &Plugger, flags: &Flags) -> Result<(), OvsError> {
+pub(crate) async fn pass(plugger: &Plugger, flags: &Flags) -> Result<(), OvsError> {
     match try_pass(plugger, flags).await {
         Err(OvsError::Plan(PlanError::NoBridge(_))) => Ok(()),
         result => result,

@@ -1,10 +1,10 @@
 //! Pod interfaces: CNI commands, kubelet probes, QoS and traffic mirroring.
 
-pub mod attachments;
+pub(crate) mod attachments;
 pub(crate) mod domains;
-pub mod mirror;
+pub(crate) mod mirror;
 pub mod plug;
 pub mod portloop;
-pub mod probes;
+pub(crate) mod probes;
 pub mod qos;
-pub mod trim;
+pub(crate) mod trim;

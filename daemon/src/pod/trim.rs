@@ -16,7 +16,7 @@ const DEBOUNCE: Duration = Duration::from_secs(10);
 const QUIET_PERIOD: Duration = Duration::from_secs(1);
 
 /// Trims the heap after OVS changes, until cancelled.
-pub async fn give_back(plugger: Arc<Plugger>, cancel: CancellationToken) {
+pub(crate) async fn give_back(plugger: Arc<Plugger>, cancel: CancellationToken) {
     let mut views = plugger.ovs.subscribe();
     let work = async {
         while views.changed().await.is_ok() {

@@ -35,7 +35,7 @@ pub(super) async fn serve(
     mut health: watch::Receiver<Health>,
     node: &str,
     recorder: &Recorder,
-    tenants: &secure::Tenants,
+    tenants: &runtime::serve::Tenants,
 ) {
     let (mut servers, mut failed) = (BTreeMap::new(), BTreeSet::new());
     loop {
@@ -54,7 +54,8 @@ pub(super) async fn serve(
                     } else {
                         of_service(port, &health, tenants.clone())
                     };
-                    let server = tokio::spawn(secure::http(listener, router, CancellationToken::new()));
+                    let server =
+                        tokio::spawn(runtime::serve::http(listener, router, CancellationToken::new()));
                     servers.insert(port, AbortOnDropHandle::new(server));
                     failed.remove(&port);
                 }
@@ -98,7 +99,7 @@ fn of_node(health: &watch::Receiver<Health>) -> Router {
     Router::new().route("/healthz", answer(true)).route("/livez", answer(false))
 }
 
-fn of_service(port: u16, health: &watch::Receiver<Health>, tenants: secure::Tenants) -> Router {
+fn of_service(port: u16, health: &watch::Receiver<Health>, tenants: runtime::serve::Tenants) -> Router {
     // Start following the namespaces now, because a health check must not wait for the API server.
     tenants.may_exist_now();
     let health = health.clone();

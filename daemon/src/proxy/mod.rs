@@ -46,45 +46,26 @@ const REWRITE: Duration = Duration::from_secs(3600);
 /// The pause after a failed rewrite.
 const RETRY: Duration = Duration::from_secs(2);
 
-/// Serves Services until cancelled. Without the flag, it only removes the tables of an earlier run.
-pub async fn run(
-    flags: Arc<Flags>,
-    client: kube::Client,
-    cluster: Arc<Cluster>,
-    recorder: Recorder,
-    cancel: CancellationToken,
-) {
-    let (watches, node) = (Arc::new(ProxyWatches::new()), flags.node_name());
-    let node_ports = watch::channel(None).1;
-    let tenants = secure::Tenants::new(client.clone());
-    let sources =
-        Sources { settings: ProxyFlags::default(), watches: watches.clone(), ovs: None, node_ports, tenants };
-    tokio::select! {
-        () = watches.follow(&client, Some(&node), &cancel), if flags.kube_proxy_replacement => {}
-        () = run_with(flags.clone(), cluster, sources, recorder, cancel.clone()) => {}
-    }
-}
-
-/// What the caller of [`run_with`] follows.
+/// What the caller of [`run`] follows.
 pub(crate) struct Sources {
-    pub(crate) settings: ProxyFlags,
     pub(crate) watches: Arc<ProxyWatches>,
     /// Knows the tunnel addresses, on which ports are reserved.
-    pub(crate) ovs: Option<Ovs>,
-    /// What [`node_ports`] publishes, if the settings name CIDRs.
+    pub(crate) ovs: Ovs,
+    /// What [`node_ports`] publishes, if the flags name CIDRs.
     pub(crate) node_ports: watch::Receiver<Option<Vec<IpAddr>>>,
-    pub(crate) tenants: secure::Tenants,
+    pub(crate) tenants: runtime::serve::Tenants,
 }
 
-pub(crate) async fn run_with(
+/// Serves Services until cancelled. Without the flag, it only removes the tables of an earlier run.
+pub(crate) async fn run(
     flags: Arc<Flags>,
     cluster: Arc<Cluster>,
-    Sources { settings, watches, ovs, node_ports, tenants }: Sources,
+    Sources { watches, ovs, node_ports, tenants }: Sources,
     recorder: Recorder,
     cancel: CancellationToken,
 ) {
     if !flags.kube_proxy_replacement {
-        if settings != ProxyFlags::default() {
+        if flags.proxy != ProxyFlags::default() {
             tracing::warn!(
                 "--nodeport-addresses and the conntrack flags have no effect; add --kube-proxy-replacement"
             );
@@ -109,7 +90,7 @@ pub(crate) async fn run_with(
     };
     tokio::select! {
         () = cancel.cancelled() => {}
-        () = proxy.run(&settings, node_ports) => {}
+        () = proxy.run(&flags.proxy, node_ports) => {}
         () = health::serve(flags.proxy_healthz_port, reported, &node, &recorder, &tenants) => {}
         () = flows::delete_stale(changed_flows) => {}
     }
@@ -119,7 +100,7 @@ pub(crate) async fn run_with(
 ///
 /// # Errors
 /// If they exist and cannot be deleted.
-pub async fn remove() -> Result<bool> {
+pub(crate) async fn remove() -> Result<bool> {
     let exist = has_table(TABLE).await?;
     if exist {
         apply(&FAMILIES.map(ruleset::delete_table).concat()).await?;
@@ -142,7 +123,7 @@ struct Applied {
 
 struct Proxy<'a> {
     flags: &'a Flags,
-    ovs: Option<Ovs>,
+    ovs: Ovs,
     node: &'a str,
     watches: &'a ProxyWatches,
     cluster: &'a Cluster,
@@ -242,7 +223,7 @@ impl Proxy<'_> {
     async fn sync(&self, applied: Option<Applied>, node: Node) -> Result<Applied> {
         let (services, slices) = (self.watches.services.get(), self.watches.slices.get());
         let peers = self.cluster.nodes.get().objects;
-        let reserved = Reserved::new(self.flags, &node, &peers, &slices, self.ovs.as_ref());
+        let reserved = Reserved::new(self.flags, &node, &peers, &slices, Some(&self.ovs));
         let families: BTreeSet<&str> = node.addresses.iter().copied().map(ruleset::family).collect();
         // Only the old state knows the frontends that are gone.
         let mut changed_flows = flows::Backends::new();

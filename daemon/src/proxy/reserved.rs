@@ -8,10 +8,10 @@ use crds::protected::Protected;
 
 use super::frontend::{Address, Kind, Node, Peers};
 use crate::base::flags::Flags;
-use crate::gateway::KUBELET_PORT;
 use crate::kube::services::{EndpointSlice, Protocol};
 use crate::kube::{Snapshot, node_networks};
 use crate::ovs::Ovs;
+use crate::routing::KUBELET_PORT;
 
 /// The usual ports of etcd, the API server and the kubelet.
 const KUBERNETES: [(u16, u16); 3] = [(2379, 2380), (6443, 6443), (KUBELET_PORT, KUBELET_PORT)];

@@ -191,8 +191,7 @@ mod tests {
     #[test]
     fn a_busy_namespace_erases_only_its_own_history() {
         let connection = |namespace: &str, peer: u32| {
-            let mut local = Local::default();
-            local.namespace = namespace.into();
+            let local = Local { namespace: namespace.into(), ..Local::default() };
             Connection::new(local.into(), [IpAddr::from(peer.to_be_bytes()); 2], (6, 80), 4)
         };
         let mut ring = Ring::default();
@@ -212,10 +211,12 @@ mod tests {
     }
 
     fn of_pod(namespace: &str, uid: &str, pod: &str) -> Connection {
-        let mut local = Local::default();
-        local.namespace = namespace.into();
-        local.namespace_uid = uid.into();
-        local.pod = pod.into();
+        let local = Local {
+            namespace: namespace.into(),
+            namespace_uid: uid.into(),
+            pod: pod.into(),
+            ..Local::default()
+        };
         Connection::new(local.into(), [IpAddr::from([10, 0, 0, 1]); 2], (6, 80), 4)
     }
 
@@ -223,10 +224,8 @@ mod tests {
     fn the_records_of_two_owners_of_an_address_are_not_merged() {
         let mut ring = Ring::default();
         (1..=5).for_each(|second| ring.add(of_pod("shop", "", "web"), second));
-        let mut query = Query::default();
-        query.to = 9;
-        query.merge = true;
-        query.handovers = "10.0.0.1@2,10.0.0.2@4".into();
+        let query =
+            Query { to: 9, merge: true, handovers: "10.0.0.1@2,10.0.0.2@4".into(), ..Query::default() };
         let records = ring.read(&query, 9).items.into_iter().map(|(_, time, count)| (time, count));
         assert_eq!(Vec::from_iter(records), [(2, 2), (5, 3)]);
     }
@@ -236,10 +235,12 @@ mod tests {
         let mut ring = Ring::default();
         ring.add(of_pod("shop", "first", "secret"), 1);
         ring.add(of_pod("shop", "second", "own"), 1);
-        let mut query = Query::default();
-        query.to = 2;
-        query.namespace = Some("shop".into());
-        query.namespace_uid = Some("second".into());
+        let query = Query {
+            to: 2,
+            namespace: Some("shop".into()),
+            namespace_uid: Some("second".into()),
+            ..Query::default()
+        };
         assert_eq!(ring.read(&query, 2).items, [(of_pod("shop", "second", "own"), 1, 1)]);
     }
 
@@ -248,9 +249,7 @@ mod tests {
         let mut ring = Ring::default();
         ring.add(of_pod("quiet", "", "web"), 1);
         (0..20_000).for_each(|pod| ring.add(of_pod("busy", "", &format!("{pod:0253}")), 2));
-        let mut query = Query::default();
-        query.to = 3;
-        query.max_bytes = Some(100_000);
+        let query = Query { to: 3, max_bytes: Some(100_000), ..Query::default() };
         let batch = ring.read(&query, 3);
         assert!(ring.past["busy"].pods.len() < CAPACITY / POD_SIZE);
         assert!(serde_json::to_vec(&batch.items).unwrap().len() <= 100_000);

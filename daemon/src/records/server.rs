@@ -23,7 +23,7 @@ use super::{Sources, lock, now};
 type Shared = Arc<Mutex<Ring>>;
 
 pub(super) async fn serve(ring: &Shared, sources: &Sources) -> std::io::Result<()> {
-    let access = || secure::Access::new(sources.client.clone());
+    let access = || runtime::serve::Access::new(sources.client.clone());
     let records = async |State(ring): State<Shared>, extract::Query(query): extract::Query<Query>| {
         let batch = lock(&ring).read(&query, now());
         Json(batch)
@@ -31,16 +31,16 @@ pub(super) async fn serve(ring: &Shared, sources: &Sources) -> std::io::Result<(
     let routes = Router::new()
         .route(
             "/flows",
-            get(records).layer(from_fn_with_state(access().for_audience(AUDIENCE), secure::guard)),
+            get(records).layer(from_fn_with_state(access().for_audience(AUDIENCE), runtime::serve::guard)),
         )
-        .route("/metrics", get(metrics).layer(from_fn_with_state(access(), secure::guard)))
+        .route("/metrics", get(metrics).layer(from_fn_with_state(access(), runtime::serve::guard)))
         .with_state(ring.clone());
-    let tls = secure::server_config(secure::Terms::default(), &sources.plugger.node)?;
+    let tls = runtime::serve::server_config(runtime::serve::Terms::default(), &sources.plugger.node)?;
     let stop = CancellationToken::new();
     let _stop = stop.clone().drop_guard();
     let mut servers = Vec::new();
     for address in &sources.addresses {
-        servers.push(secure::serve(
+        servers.push(runtime::serve::serve(
             TcpListener::bind(address).await?,
             tls.clone(),
             routes.clone(),

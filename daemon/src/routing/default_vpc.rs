@@ -28,7 +28,7 @@ pub(crate) fn is_here(subnet: &SubnetView, cluster_router: &str) -> bool {
 
 /// Remembers which Subnets were seen in the default VPC.
 #[derive(Debug)]
-pub struct DefaultVpcTracker {
+pub(crate) struct DefaultVpcTracker {
     /// UIDs of those seen there that the controller has not pinned since.
     known: BTreeSet<String>,
     /// When tracking began.
@@ -37,12 +37,17 @@ pub struct DefaultVpcTracker {
 
 impl DefaultVpcTracker {
     /// Starts tracking at `now`.
-    pub fn new(now: Instant) -> Self {
+    pub(crate) fn new(now: Instant) -> Self {
         Self { known: BTreeSet::new(), since: now }
     }
 
     /// Whether [`Self::staying`] needs the host's routes.
-    pub fn depends_on_routes(&self, subnets: &[&SubnetView], cluster_router: &str, now: Instant) -> bool {
+    pub(crate) fn depends_on_routes(
+        &self,
+        subnets: &[&SubnetView],
+        cluster_router: &str,
+        now: Instant,
+    ) -> bool {
         let doubtful = |subnet: &SubnetView| {
             !self.known.contains(&subnet.uid) && (self.is_early(now) || !subnet.validated)
         };
@@ -55,7 +60,7 @@ impl DefaultVpcTracker {
 
     /// UIDs of Subnets to keep serving although the controller has not pinned them yet. `routed` holds the
     /// destinations of the host's routes to pods.
-    pub fn staying(
+    pub(crate) fn staying(
         &mut self,
         subnets: &[&SubnetView],
         cluster_router: &str,

@@ -47,8 +47,6 @@ pub struct Gateway {
     proxy_sets: BTreeSet<String>,
     /// The external egress routing tables that this daemon has written.
     tables: BTreeSet<u32>,
-    /// Manage routes only, not the firewall.
-    routes_only: bool,
     /// The pods whose traffic leaves through a gateway pod or the router's NAT.
     pub(crate) rerouted: BTreeSet<ipnet::IpNet>,
     pub(crate) exclusions: super::Exclusions,
@@ -87,7 +85,6 @@ impl Gateway {
             legacy_in_use: true,
             proxy_sets: BTreeSet::new(),
             tables: BTreeSet::new(),
-            routes_only: false,
             rerouted: BTreeSet::new(),
             exclusions: Default::default(),
             secondary: false,
@@ -96,21 +93,8 @@ impl Gateway {
         }
     }
 
-    /// Removes the managed rules and ipsets and stops creating them. Routes are still
-    /// reconciled, as the node needs them to reach Weir's pods.
-    ///
-    /// # Errors
-    /// If a program fails; call it again.
-    pub async fn leave_firewall(&mut self) -> Result<()> {
-        self.remove_firewall().await?;
-        self.remove_sets().await?;
-        self.routes_only = true;
-        self.other_cleaned = true;
-        Ok(())
-    }
-
     fn wanted(&self, inputs: &Inputs, observed: &Observed) -> HostState {
-        let mut wanted = HostState::with_rerouted(inputs, &self.rerouted);
+        let mut wanted = HostState::wanted(inputs, &self.rerouted);
         wanted.routes = self.exclusions.apply(wanted.routes, &observed.routes);
         if self.secondary {
             wanted.ipv4 = inputs.ipv4.then(|| rules::secondary(inputs, Family::V4));
@@ -119,16 +103,16 @@ impl Gateway {
         super::previous_plugin::pass_on(&mut wanted, &self.previous_pods);
         super::database_clients::admit(&mut wanted, &self.database_clients);
         // Rules cannot be written without their ipsets.
-        if self.routes_only || observed.sets_unread { wanted.without_firewall() } else { wanted }
+        if observed.sets_unread { wanted.without_firewall() } else { wanted }
     }
 
     /// The iptables backend in use.
-    pub fn backend(&self) -> Backend {
+    pub(crate) fn backend(&self) -> Backend {
         self.backend
     }
 
     /// The kube-proxy IPVS sets seen in the last pass, for the next [`Inputs`].
-    pub fn proxy_sets(&self) -> &BTreeSet<String> {
+    pub(crate) fn proxy_sets(&self) -> &BTreeSet<String> {
         &self.proxy_sets
     }
 
@@ -303,21 +287,19 @@ impl Gateway {
     ///
     /// # Errors
     /// If the host's routes cannot be read.
-    pub async fn observe(&mut self, inputs: &Inputs) -> Result<Observed> {
+    pub(crate) async fn observe(&mut self, inputs: &Inputs) -> Result<Observed> {
         let mut observed = Observed { known_tables: self.tables.clone(), ..Observed::default() };
-        if !self.routes_only {
-            match self.read_sets().await {
-                Ok((sets, proxy_sets)) => (observed.sets, self.proxy_sets) = (sets, proxy_sets),
-                Err(error) => {
-                    observed.sets_unread = true;
-                    observed.unread.push(error);
-                }
+        match self.read_sets().await {
+            Ok((sets, proxy_sets)) => (observed.sets, self.proxy_sets) = (sets, proxy_sets),
+            Err(error) => {
+                observed.sets_unread = true;
+                observed.unread.push(error);
             }
-            for family in inputs.families() {
-                match self.tools.run(&self.backend.program(family, "save"), &[], None).await {
-                    Ok(saved) => drop(observed.rules.insert(family, parse_rules(&saved))),
-                    Err(error) => observed.unread.push(error),
-                }
+        }
+        for family in inputs.families() {
+            match self.tools.run(&self.backend.program(family, "save"), &[], None).await {
+                Ok(saved) => drop(observed.rules.insert(family, parse_rules(&saved))),
+                Err(error) => observed.unread.push(error),
             }
         }
         let failed = |error: crate::host::netlink::Error| crate::host::firewall::Error::Failed {

@@ -130,7 +130,7 @@ mod tests {
         };
 
         let blocked = changes(&[narrow.clone(), rival]);
-        assert!(blocked.is_empty(), "{blocked:?}");
+        assert!(blocked.set.is_empty() && blocked.delete.is_empty(), "{blocked:?}");
         assert_eq!(blocked.conflicts, [net("192.0.2.0/24")]);
 
         let free = changes(std::slice::from_ref(&narrow));

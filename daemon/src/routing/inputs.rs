@@ -176,20 +176,20 @@ pub struct JoinInput {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Config {
     /// Node TCP ports blocked for pods: the OVN databases and STT.
-    pub refused_tcp: Vec<(u16, u16)>,
+    pub(crate) refused_tcp: Vec<(u16, u16)>,
     /// Node UDP ports blocked for pods. A pod that can reach a tunnel port can spoof any sender.
-    pub refused_udp: Vec<(u16, u16)>,
+    pub(crate) refused_udp: Vec<(u16, u16)>,
     /// Masquerade with random ports (`--random-fully`, in every iptables since 1.6.2).
-    pub random_fully: bool,
+    pub(crate) random_fully: bool,
     /// Addresses of the node-local DNS cache: pods' traffic to them stays untranslated.
     pub node_local_dns: Vec<IpAddr>,
     /// Clamp the segment size of TCP connections that leave by this link.
     pub clamp: Option<Clamp>,
     /// Count gateway traffic per subnet.
-    pub counters: bool,
+    pub(crate) counters: bool,
     /// Proxy the kubelet's probes to pods in custom VPCs.
     #[serde(default)]
-    pub probe_proxy: bool,
+    pub(crate) probe_proxy: bool,
 }
 
 /// Segment sizes are clamped to what fits the pods' MTU.

@@ -27,22 +27,18 @@ mod sets;
 mod source_ports;
 mod state;
 
-pub use crate::telemetry::metrics::Counted;
 pub use counters::Counters;
-pub use default_vpc::DefaultVpcTracker;
+pub(crate) use default_vpc::DefaultVpcTracker;
 pub(crate) use default_vpc::is_here;
-pub use driver::{Gateway, Report};
+pub use driver::Gateway;
 pub(crate) use exclusions::Exclusions;
 pub(crate) use inputs::designated;
 pub(crate) use inputs::prefixes;
 pub use inputs::{Clamp, Config, Inputs, JoinInput, NatPolicy, SubnetInput, UnderlayInput};
-pub use objects::Objects;
+pub(crate) use objects::Objects;
 pub(crate) use objects::{selects, underlay};
-pub use routes::{HostRoute, RouteChanges};
-pub use state::{FamilyRules, HostChanges, HostState, Observed};
-
-#[doc(hidden)]
-pub use crate::compat::in_gateway::*;
+pub(crate) use routes::HostRoute;
+pub(crate) use state::HostState;
 
 /// The kubelet's usual port.
 pub(crate) const KUBELET_PORT: u16 = 10250;

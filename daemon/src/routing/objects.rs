@@ -16,37 +16,37 @@ use crate::kube::{IpView, NodeView, PodView, ServiceCidrView, SubnetView};
 
 /// The objects and flags that a node's gateway follows from.
 #[derive(Clone, Debug)]
-pub struct Objects<'a> {
+pub(crate) struct Objects<'a> {
     /// All Subnets.
-    pub subnets: Vec<&'a SubnetView>,
+    pub(crate) subnets: Vec<&'a SubnetView>,
     /// This node.
-    pub node: &'a NodeView,
+    pub(crate) node: &'a NodeView,
     /// All nodes; this one may be among them.
-    pub nodes: Vec<&'a NodeView>,
+    pub(crate) nodes: Vec<&'a NodeView>,
     /// All ServiceCIDRs.
-    pub service_cidrs: Vec<&'a ServiceCidrView>,
+    pub(crate) service_cidrs: Vec<&'a ServiceCidrView>,
     /// `--service-cluster-ip-range`: used while no ServiceCIDR is ready.
-    pub service_cluster_ip_range: &'a str,
+    pub(crate) service_cluster_ip_range: &'a str,
     /// `--cluster-router`: name of the default VPC.
-    pub cluster_router: &'a str,
+    pub(crate) cluster_router: &'a str,
     /// `--node-switch`: name of the join subnet.
-    pub node_switch: &'a str,
+    pub(crate) node_switch: &'a str,
     /// Index and addresses of `ovn0`, once it is up.
-    pub join: Option<JoinInput>,
+    pub(crate) join: Option<JoinInput>,
     /// Addresses of tunnel peers from the local OVS, where known.
-    pub tunnel_peers: BTreeSet<IpAddr>,
+    pub(crate) tunnel_peers: BTreeSet<IpAddr>,
     /// From [`super::Gateway::proxy_sets`].
-    pub proxy_sets: BTreeSet<String>,
+    pub(crate) proxy_sets: BTreeSet<String>,
     /// Pods of this node, for policy routing.
-    pub pods: Vec<&'a PodView>,
+    pub(crate) pods: Vec<&'a PodView>,
     /// Their IP objects.
-    pub ips: Vec<&'a IpView>,
+    pub(crate) ips: Vec<&'a IpView>,
     /// This node's labels, where a Subnet selects its gateways by labels.
-    pub node_labels: BTreeMap<String, String>,
+    pub(crate) node_labels: BTreeMap<String, String>,
     /// UIDs of Subnets that are [still served](super::DefaultVpcTracker) although their spec points elsewhere.
-    pub staying: BTreeSet<String>,
+    pub(crate) staying: BTreeSet<String>,
     /// Settings.
-    pub config: Config,
+    pub(crate) config: Config,
 }
 
 impl Objects<'_> {
@@ -57,7 +57,7 @@ impl Objects<'_> {
 
 impl Inputs {
     /// Parses and selects.
-    pub fn gather(objects: Objects<'_>) -> Self {
+    pub(crate) fn gather(objects: Objects<'_>) -> Self {
         let mut problems = Vec::new();
         let subnets: Vec<SubnetInput> = objects
             .subnets

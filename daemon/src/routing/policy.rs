@@ -55,7 +55,7 @@ pub struct PolicyRule {
 
 impl PolicyRule {
     /// As netlink takes it.
-    pub fn to_netlink(&self) -> Rule {
+    pub(crate) fn to_netlink(&self) -> Rule {
         Rule {
             ipv6: self.source.addr().is_ipv6(),
             priority: self.priority,
@@ -81,22 +81,22 @@ pub struct PolicyRoute {
 
 impl PolicyRoute {
     /// As netlink takes it; the kernel finds the link by which the gateway is reached.
-    pub fn to_netlink(&self) -> Route {
+    pub(crate) fn to_netlink(&self) -> Route {
         Route { table: self.table, protocol: PROTOCOL, ..Route::default_via(self.gateway) }
     }
 }
 
 /// The desired policy routing state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Policies {
+pub(crate) struct Policies {
     /// Rules.
-    pub rules: BTreeSet<PolicyRule>,
+    pub(crate) rules: BTreeSet<PolicyRule>,
     /// Routes.
-    pub routes: BTreeSet<PolicyRoute>,
+    pub(crate) routes: BTreeSet<PolicyRoute>,
     /// (table, priority, CIDR) of each subnet; matching rules are managed.
-    pub prefixes: BTreeSet<(u32, u32, IpNet)>,
+    pub(crate) prefixes: BTreeSet<(u32, u32, IpNet)>,
     /// Invalid settings, with remedies.
-    pub problems: Vec<String>,
+    pub(crate) problems: Vec<String>,
 }
 
 /// Computes the desired state. A table has one gateway per family; on a conflict the first Subnet by name wins.
@@ -151,7 +151,7 @@ pub(super) fn wanted(inputs: &Inputs) -> Policies {
 
 /// The rules that a pod's first packet needs. ADD creates them rather than waiting for the host loop, which
 /// maintains and removes them. With a non-default `--cluster-router`, only the loop creates them.
-pub fn rules_of_pod(subnet: &SubnetView, addresses: &[IpNet]) -> Vec<PolicyRule> {
+pub(crate) fn rules_of_pod(subnet: &SubnetView, addresses: &[IpNet]) -> Vec<PolicyRule> {
     let (table, priority) = (subnet.policy_routing_table_id, subnet.policy_routing_priority);
     let applies = !subnet.external_egress_gateway.is_empty()
         && !subnet.nat_outgoing

@@ -24,12 +24,12 @@ pub struct HostRoute {
     /// The join subnet's own route.
     pub join: bool,
     /// The Subnet is not validated: keep an existing route for its running pods, but do not add one.
-    pub only_kept: bool,
+    pub(crate) only_kept: bool,
 }
 
 impl HostRoute {
     /// The route as netlink takes it.
-    pub fn to_netlink(&self) -> Route {
+    pub(crate) fn to_netlink(&self) -> Route {
         let mut route = Route::new(self.destination);
         route.gateway = self.gateway;
         route.source = self.source;
@@ -93,20 +93,13 @@ pub(super) fn wanted(inputs: &Inputs) -> Vec<HostRoute> {
 
 /// Changes to the main routing table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RouteChanges {
+pub(crate) struct RouteChanges {
     /// To add or replace.
-    pub set: Vec<HostRoute>,
+    pub(crate) set: Vec<HostRoute>,
     /// To delete.
-    pub delete: Vec<Route>,
+    pub(crate) delete: Vec<Route>,
     /// Wanted prefixes that another link has a route to; that link keeps them.
-    pub conflicts: Vec<IpNet>,
-}
-
-impl RouteChanges {
-    /// Whether nothing is to be done.
-    pub fn is_empty(&self) -> bool {
-        self.set.is_empty() && self.delete.is_empty()
-    }
+    pub(crate) conflicts: Vec<IpNet>,
 }
 
 /// Compares the wanted routes with the host's. `link`: index of `ovn0`.
@@ -159,7 +152,7 @@ pub(super) fn diff(wanted: &[HostRoute], link: u32, present: &[Route]) -> RouteC
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gateway::inputs::{JoinInput, SubnetInput};
+    use crate::routing::inputs::{JoinInput, SubnetInput};
 
     fn inputs() -> Inputs {
         let subnet = |name: &str, cidrs: &[&str]| SubnetInput {
@@ -227,7 +220,8 @@ mod tests {
         host.push(Route { link: Some(7), ..Route::new("fe80::/64".parse().unwrap()) });
         host.push(Route { link: Some(2), ..Route::default_via("172.30.0.1".parse().unwrap()) });
         host.push(Route { link: Some(7), table: 100, ..Route::new("10.99.0.0/16".parse().unwrap()) });
-        assert!(diff(&wanted, 7, &host).is_empty());
+        let changes = diff(&wanted, 7, &host);
+        assert!(changes.set.is_empty() && changes.delete.is_empty());
     }
 
     #[test]

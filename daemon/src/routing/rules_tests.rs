@@ -1,7 +1,7 @@
 use super::*;
-use crate::gateway::inputs::{Clamp, NatPolicy, SubnetInput, UnderlayInput};
-use crate::gateway::sets;
 use crate::host::firewall::{Learned, Saved, diff, parse_rules, render};
+use crate::routing::inputs::{Clamp, NatPolicy, SubnetInput, UnderlayInput};
+use crate::routing::sets;
 
 fn subnet(name: &str, cidrs: &[&str]) -> SubnetInput {
     SubnetInput {
@@ -68,7 +68,7 @@ pub(crate) fn example() -> Inputs {
 
 /// Compares with a file; `WEIR_UPDATE_GOLDEN=1` writes it.
 fn golden(name: &str, text: &str) {
-    let path = format!("src/gateway/testdata/{name}");
+    let path = format!("src/routing/testdata/{name}");
     if std::env::var_os("WEIR_UPDATE_GOLDEN").is_some() {
         std::fs::write(&path, text).unwrap();
     }

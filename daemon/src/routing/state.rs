@@ -15,33 +15,28 @@ use crate::host::firewall::{
 use crate::host::netlink::{Route, Rule};
 
 /// Wanted tables of one family.
-pub type FamilyRules = BTreeMap<Table, DesiredTable>;
+pub(crate) type FamilyRules = BTreeMap<Table, DesiredTable>;
 
 /// The desired state of a host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HostState {
+pub(crate) struct HostState {
     /// ipsets by name.
-    pub sets: BTreeMap<String, SetSpec>,
+    pub(crate) sets: BTreeMap<String, SetSpec>,
     /// Rules of IPv4, `None` if the cluster has none.
-    pub ipv4: Option<FamilyRules>,
+    pub(crate) ipv4: Option<FamilyRules>,
     /// Rules of IPv6.
-    pub ipv6: Option<FamilyRules>,
+    pub(crate) ipv6: Option<FamilyRules>,
     /// Routes over `ovn0`.
-    pub routes: Vec<HostRoute>,
+    pub(crate) routes: Vec<HostRoute>,
     /// Index of `ovn0`, once it is up.
-    pub link: Option<u32>,
+    pub(crate) link: Option<u32>,
     /// Rules and tables of subnets with an external egress gateway.
-    pub policies: Policies,
+    pub(crate) policies: Policies,
 }
 
 impl HostState {
-    /// The state that follows from the inputs.
-    pub fn wanted(inputs: &Inputs) -> Self {
-        Self::with_rerouted(inputs, &BTreeSet::new())
-    }
-
-    /// The same if the traffic of these pods does not leave through a node.
-    pub(super) fn with_rerouted(inputs: &Inputs, rerouted: &BTreeSet<IpNet>) -> Self {
+    /// The state that follows from the inputs. The traffic of the `rerouted` pods does not leave through a node.
+    pub(crate) fn wanted(inputs: &Inputs, rerouted: &BTreeSet<IpNet>) -> Self {
         Self {
             sets: sets::wanted(inputs),
             ipv4: inputs.ipv4.then(|| rules::wanted(inputs, rerouted, Family::V4)),
@@ -65,7 +60,7 @@ impl HostState {
     }
 
     /// The changes that bring `host` to this state.
-    pub fn changes(&self, host: &Observed, learned: &BTreeMap<Family, Learned>) -> HostChanges {
+    pub(crate) fn changes(&self, host: &Observed, learned: &BTreeMap<Family, Learned>) -> HostChanges {
         let nothing_learned = Learned::default();
         let table_changes = |family: Family| match (self.rules(family), host.rules.get(&family)) {
             (Some(wanted), Some(saved)) => {
@@ -111,15 +106,15 @@ pub struct Observed {
     /// Rules of the families in use that could be read.
     pub rules: BTreeMap<Family, Saved>,
     /// Read failures; the affected state is left alone.
-    pub unread: Vec<crate::host::firewall::Error>,
+    pub(crate) unread: Vec<crate::host::firewall::Error>,
     /// The ipsets could not be read.
-    pub sets_unread: bool,
+    pub(crate) sets_unread: bool,
     /// Routes of all tables.
     pub routes: Vec<Route>,
     /// Policy routing rules.
     pub policy_rules: Vec<Rule>,
     /// Tables of external egress gateways that earlier passes filled.
-    pub known_tables: BTreeSet<u32>,
+    pub(crate) known_tables: BTreeSet<u32>,
 }
 
 /// The difference between a host and its wanted state.
@@ -136,7 +131,7 @@ pub struct HostChanges {
     /// Destinations of routes to delete.
     pub routes_deleted: Vec<IpNet>,
     /// Wanted destinations that another link has.
-    pub route_conflicts: Vec<IpNet>,
+    pub(crate) route_conflicts: Vec<IpNet>,
     /// Rules of external egress gateways to add.
     pub policy_rules: Vec<PolicyRule>,
     /// Rules to delete.

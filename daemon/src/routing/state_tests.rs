@@ -1,6 +1,6 @@
 use super::*;
-use crate::gateway::inputs::{JoinInput, NatPolicy, SubnetInput};
-use crate::gateway::policy::ExternalEgress;
+use crate::routing::inputs::{JoinInput, NatPolicy, SubnetInput};
+use crate::routing::policy::ExternalEgress;
 use ::host::testing::{Tables, restore_sets};
 use proptest::prelude::*;
 
@@ -135,7 +135,7 @@ proptest! {
         let foreign: Vec<_> = host.rules.values().map(Tables::foreign).collect();
         let nothing = BTreeMap::new();
         for inputs in &history {
-            let wanted = HostState::wanted(inputs);
+            let wanted = HostState::wanted(inputs, &BTreeSet::new());
             let changes = wanted.changes(&host.observed(), &nothing);
             host.apply(&changes);
             let again = wanted.changes(&host.observed(), &nothing);
@@ -145,7 +145,7 @@ proptest! {
         // The order of objects does not matter.
         let mut reversed = history[0].clone();
         reversed.subnets.reverse();
-        let (a, b) = (HostState::wanted(&history[0]), HostState::wanted(&reversed));
+        let (a, b) = (HostState::wanted(&history[0], &BTreeSet::new()), HostState::wanted(&reversed, &BTreeSet::new()));
         prop_assert_eq!((a.sets, a.routes), (b.sets, b.routes));
     }
 }
@@ -153,7 +153,7 @@ proptest! {
 #[test]
 fn the_state_serializes() {
     let inputs = Inputs { ipv4: true, ..Inputs::default() };
-    let wanted = HostState::wanted(&inputs);
+    let wanted = HostState::wanted(&inputs, &BTreeSet::new());
     let text = serde_json::to_string(&wanted).unwrap();
     assert_eq!(serde_json::from_str::<HostState>(&text).unwrap(), wanted);
     let changes = wanted.changes(&Host::new().observed(), &BTreeMap::new());

@@ -10,32 +10,34 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use futures::TryFutureExt;
-use ovsdb::Endpoint;
 use tokio::net::UnixStream;
 use tokio::sync::broadcast;
 
 use crate::base::flags::Flags;
-use crate::gateway::Gateway;
-use crate::host::firewall::Tools;
+use crate::host::firewall::{self, Tools};
 use crate::host::hostnet::HostNet;
 use crate::host::install;
 use crate::host::netlink::Link;
+use crate::host::nft::Table;
 use crate::kube::Cluster;
+use crate::node::api_path::ApiPath;
 use crate::node::context::NodeContext;
-use crate::node::external_port::{ExternalPort, NetnsDir, OVNEXT, OVNEXT0};
+use crate::node::external::external_port::{ExternalPort, NetnsDir, OVNEXT, OVNEXT0};
+use crate::node::external::{egress_ips, load_balancers};
+use crate::node::host_firewall;
 use crate::node::init::{Initialiser, Inputs};
-use crate::node::ipsec::{guard, remove_keys};
+use crate::node::other_plugin::{previous_plugin, tunnel_guard};
+use crate::node::ovn::database_guard;
+use crate::node::tenants::{forwarding, service_links};
+use crate::node::tunnels::ipsec::{guard, remove_keys};
+use crate::node::tunnels::{flow_tunnels, wireguard};
 use crate::node::underlay::Underlay;
 use crate::node::underlay::managers::Managers;
-use crate::node::{
-    egress_ips, flow_tunnels, forwarding, host_firewall, load_balancers, previous_plugin, service_links,
-    tunnel_guard, wireguard,
-};
 use crate::ovs::OVN0;
 use crate::ovs::{BR_INT, Interface, Ovs, View, plan};
 use crate::pod::plug::{journal, names, without_port};
 use crate::pod::qos::{NODE_SHAPER, NODE_SHAPER_ALIAS};
+use crate::routing::Gateway;
 
 /// How long OVS's database may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -47,6 +49,21 @@ const ROOT_KEYS: [&str; 6] = [
     "ovn-is-interconn",
     guard::RECORD,
     wireguard::RECORD,
+];
+/// The nftables tables of each feature, in the order of their removal.
+const TABLES: &[(&str, &[Table])] = &[
+    ("the nftables rules for IPsec", &[guard::TABLE]),
+    ("the host firewall", &[host_firewall::TABLE]),
+    ("the rules for exported Services", &[service_links::TABLE]),
+    ("the rules for routed tenants and private subnets", &[forwarding::TABLE]),
+    ("the rules for LoadBalancer addresses", &[load_balancers::TABLE]),
+    // In this order, no packet passes untranslated.
+    ("the rules for EgressIPs", &[egress_ips::HOP_TABLE, egress_ips::TABLE]),
+    ("the rules for WireGuard", &[wireguard::TABLE]),
+    ("the rules for the previous plugin's pods", &[previous_plugin::TABLE]),
+    ("the nftables rules for flow-based tunnels", &[flow_tunnels::TABLE]),
+    ("the rules for the database ports", &[database_guard::TABLE]),
+    ("the nftables rules for the tunnel port", &[tunnel_guard::TABLE]),
 ];
 
 /// Cleans up the node and returns one line per action.
@@ -78,23 +95,24 @@ pub async fn run(flags: &Flags, host: HostNet) -> anyhow::Result<Vec<String>> {
 }
 
 async fn nftables(done: &mut Vec<String>, left: &mut Vec<String>) {
-    let mut record = |what: &str, result: anyhow::Result<bool>| match result {
+    let mut record = |what: &str, result: firewall::Result<bool>| match result {
         Ok(removed) => done.extend(removed.then(|| format!("removed {what}"))),
         Err(error) => left.push(format!("{what}: {error}")),
     };
 
-    record("the nftables rules for Services", crate::proxy::remove().err_into().await);
-    record("the nftables rules for IPsec", guard::remove().err_into().await);
-    record("the host firewall", host_firewall::remove().err_into().await);
-    record("the rules for exported Services", service_links::remove().err_into().await);
-    record("the rules for routed tenants and private subnets", forwarding::remove().err_into().await);
-    record("the rules for LoadBalancer addresses", load_balancers::remove().err_into().await);
-    record("the rules for EgressIPs", egress_ips::remove().await);
-    record("the rules for WireGuard", wireguard::remove().await);
-    record("the rules for the previous plugin's pods", previous_plugin::remove().err_into().await);
-    record("the nftables rules for flow-based tunnels", flow_tunnels::remove().err_into().await);
-    record("the rules for the database ports", crate::node::database_guard::remove().err_into().await);
-    record("the nftables rules for the tunnel port", tunnel_guard::remove().err_into().await);
+    record("the nftables rules for Services", crate::proxy::remove().await);
+    for (what, tables) in TABLES {
+        record(what, remove_tables(tables).await);
+    }
+}
+
+/// Stops at the first failure, and returns whether any of the tables existed.
+async fn remove_tables(tables: &[Table]) -> firewall::Result<bool> {
+    let mut existed = false;
+    for table in tables {
+        existed |= table.remove().await?;
+    }
+    Ok(existed)
 }
 
 fn note(result: anyhow::Result<()>, what: &str, left: &mut Vec<String>) {
@@ -146,7 +164,7 @@ async fn switch(
     left: &mut Vec<String>,
 ) -> anyhow::Result<()> {
     let endpoint = flags.ovs_endpoint();
-    let ovs = Ovs::connect(Endpoint::parse_list(&endpoint).context("--ovs-socket")?);
+    let ovs = Ovs::connect(flags.ovs_endpoints()?);
     if tokio::time::timeout(TIMEOUT, ovs.connected()).await.is_err() {
         bail!(
             "its database does not answer on {endpoint}; start Open vSwitch, or its ports and bridges \
@@ -154,7 +172,7 @@ async fn switch(
         );
     }
     note(mirror(flags, &ovs, done).await, "the mirror", left);
-    let export = crate::records::exporter::remove(Endpoint::parse_list(&endpoint)?);
+    let export = crate::records::exporter::remove(flags.ovs_endpoints()?);
     if tokio::time::timeout(TIMEOUT, export).await.is_err() {
         left.push("the export of flow samples: Open vSwitch did not remove it".to_owned());
     }
@@ -252,7 +270,7 @@ async fn interfaces(
     };
     let (initialiser, _network, status) = Initialiser::new(inputs).await?;
     let parts = NodeContext::alone(flags.node_name(), ovs.clone(), host.clone(), status);
-    let underlay = Underlay::new(parts, Arc::new(flags.clone()), Managers::default());
+    let underlay = Underlay::new(parts, Arc::new(flags.clone()), Managers::default(), &ApiPath::default());
     left.extend(underlay.clean_up(done).await);
     if let Some(nic) = initialiser.leave().await.map_err(|missing| anyhow::anyhow!("{missing}"))? {
         done.push(format!(

@@ -5,7 +5,6 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use ovsdb::Endpoint;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
@@ -20,22 +19,22 @@ use crate::telemetry::metrics::Metrics;
 ///
 /// # Errors
 /// If it has no access to the API server or to the host's network.
-pub async fn stand_by(flags: Flags, ready_file: &std::path::Path) -> Result<()> {
+pub async fn stand_by(flags: &Flags, ready_file: &std::path::Path) -> Result<()> {
     let node = flags.node_name();
     let kube = client(&flags.kubeconfig, Arc::new(Metrics::new(&node))).await?;
     let host = HostNet::own().await.context("failed to open the host's network namespace")?;
-    let ovs = Ovs::connect(Endpoint::parse_list(&flags.ovs_endpoint()).context("--ovs-socket")?);
+    let ovs = Ovs::connect(flags.ovs_endpoints()?);
     let mut terminate = signal(SignalKind::terminate())?;
 
     let cluster = Arc::new(Cluster::default());
     let watching = CancellationToken::new();
-    let _watches = spawn_watches(&kube, super::watch_scope(&flags, &node), &cluster, &watching);
+    let _watches = spawn_watches(&kube, super::watch_scope(flags, &node), &cluster, &watching);
 
     let stop = CancellationToken::new();
-    let targets = Targets::of(&node, &cluster, &ovs, &host, &flags);
+    let targets = Targets::of(&node, &cluster, &ovs, &host, flags);
     targets.loaded().await;
     std::fs::write(ready_file, "").with_context(|| format!("failed to create {}", ready_file.display()))?;
-    tokio::join!(probes::serve(&targets, Some(kube), &stop), async {
+    tokio::join!(probes::serve(&targets, kube, &stop), async {
         terminate.recv().await;
         stop.cancel();
     });

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use ovsdb::Endpoint;
 
 use crate::base::flags::Flags;
 use crate::host::hostnet::HostNet;
+use crate::node::api_path::ApiPath;
 use crate::node::context::NodeContext;
 use crate::node::init::NodeStatus;
 use crate::node::underlay::Underlay;
@@ -25,13 +25,13 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// # Errors
 /// If the database does not answer, or the addresses cannot be moved.
 pub async fn release_tunnel_nic(flags: Flags, address: IpAddr) -> anyhow::Result<()> {
-    let ovs = Ovs::connect(Endpoint::parse_list(&flags.ovs_endpoint()).context("--ovs-socket")?);
+    let ovs = Ovs::connect(flags.ovs_endpoints()?);
     tokio::time::timeout(TIMEOUT, ovs.connected()).await.context("the OVS database does not answer")?;
     let view = ovs.view();
 
     let (_sender, status) = tokio::sync::watch::channel(NodeStatus::default());
     let context = NodeContext::alone(flags.node_name(), ovs, HostNet::own().await?, status);
-    let mover = Underlay::new(context, Arc::new(flags), Managers::default());
+    let mover = Underlay::new(context, Arc::new(flags), Managers::default(), &ApiPath::default());
 
     // A running daemon may be doing the same, so only the last attempt counts.
     for _ in 1..ATTEMPTS {

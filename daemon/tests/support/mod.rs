@@ -18,13 +18,15 @@ use std::process::{Child, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
+use clap::Parser;
 use cni::api::CniRequest;
+use daemon::base::flags::Flags;
 use daemon::host::hostnet::HostNet;
 use daemon::host::netlink::{Netlink, Veth};
 use daemon::host::sys::{EthtoolSocket, Namespace};
 use daemon::kube::{Cluster, IpView, PodView, Projection, Recorder, SubnetView};
 use daemon::ovs::{BR_INT, BridgeSpec, Ovs, PortSpec, View, plan};
-use daemon::pod::plug::{Locks, NodeNetwork, Plugger, Timeouts};
+use daemon::pod::plug::{NodeNetwork, Plugger, Timeouts};
 use daemon::telemetry::metrics::Metrics;
 use nix::sched::{CloneFlags, unshare};
 use ovsdb::testing::real::{Root, Server};
@@ -186,14 +188,17 @@ impl Node {
             userspace: datapath == "netdev",
             node_networks: BTreeMap::new(),
         }));
-        let plugger = Arc::new(new_plugger(cluster, &ovs, &host, receiver));
+        let socket = format!("--ovs-socket={}", server.endpoint());
+        let flags = Arc::new(Flags::parse_from(["x", "--node-name=n1", &socket]));
+        let plugger = Arc::new(new_plugger(flags, cluster, &ovs, &host, receiver));
         Self { namespace, host, ovs, server, vswitchd, gateway, network, plugger }
     }
 
     /// Simulates a daemon restart: in-memory state and namespaces are lost, and the watches keep their objects.
     pub fn restart_daemon(&mut self) {
         let old = &self.plugger;
-        let new = new_plugger(old.cluster.clone(), &self.ovs, &self.host, old.network.clone());
+        let new =
+            new_plugger(old.flags.clone(), old.cluster.clone(), &self.ovs, &self.host, old.network.clone());
         self.plugger = Arc::new(new);
     }
 
@@ -262,30 +267,32 @@ impl Node {
 }
 
 fn new_plugger(
+    flags: Arc<Flags>,
     cluster: Arc<Cluster>,
     ovs: &Ovs,
     host: &HostNet,
     network: watch::Receiver<Option<NodeNetwork>>,
 ) -> Plugger {
-    Plugger::new(
-        "n1".into(),
+    let mut plugger = Plugger::new(
+        flags,
+        None,
         cluster,
         ovs.clone(),
         host.clone(),
         network,
         Recorder::disabled(),
         Arc::new(Metrics::new("n1")),
-        Timeouts {
-            annotations: Duration::from_secs(20),
-            watch: Duration::from_secs(20),
-            unknown_pod: Duration::from_millis(500),
-            installed: Duration::from_secs(20),
-            gateway: Duration::from_secs(20),
-            unique: Duration::from_secs(20),
-            whole: Duration::from_secs(90),
-        },
-        Locks::default(),
-    )
+    );
+    plugger.patience = Timeouts {
+        annotations: Duration::from_secs(20),
+        watch: Duration::from_secs(20),
+        unknown_pod: Duration::from_millis(500),
+        installed: Duration::from_secs(20),
+        gateway: Duration::from_secs(20),
+        unique: Duration::from_secs(20),
+        whole: Duration::from_secs(90),
+    };
+    plugger
 }
 
 /// Simulates ovn-controller: marks every interface with an `iface-id` as

@@ -10,7 +10,7 @@ use daemon::base::flags::Flags;
 use daemon::host::netlink::Netlink;
 use daemon::host::sys::Namespace;
 use daemon::kube::{EventSink, PodView, Recorder};
-use daemon::pod::plug::{Locks, Plugger, Timeouts};
+use daemon::pod::plug::Plugger;
 use daemon::pod::qos::{Effect, Enforcement};
 use test_support::WAIT;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -34,15 +34,14 @@ pub fn restarted(node: &Node) -> Arc<Plugger> {
 fn restarted_with_events(node: &Node, recorder: Recorder) -> Arc<Plugger> {
     let old = &node.plugger;
     Arc::new(Plugger::new(
-        old.node.clone(),
+        old.flags.clone(),
+        None,
         old.cluster.clone(),
         old.ovs.clone(),
         old.host.clone(),
         old.network.clone(),
         recorder,
         old.metrics.clone(),
-        Timeouts::default(),
-        Locks::default(),
     ))
 }
 

@@ -10,6 +10,7 @@ use daemon::host::hostnet::HostNet;
 use daemon::host::netlink::{Change, Netlink, Veth};
 use daemon::host::sys::{EthtoolSocket, Namespace};
 use daemon::kube::{OwnNodeView, ProviderNetworkView};
+use daemon::node::api_path::ApiPath;
 use daemon::node::context::NodeContext;
 use daemon::node::init::NodeStatus;
 use daemon::node::underlay::Underlay;
@@ -177,7 +178,7 @@ impl Reconciler {
     pub fn start_with(&self, node: &Node, managers: Managers) -> Underlay {
         let socket = format!("--ovs-socket={}", node.server.socket().display());
         let flags = Flags { netns_dir: netns_dir(node), ..Flags::parse_from(["x", &socket]) };
-        Underlay::new(self.parts(node), Arc::new(flags), managers)
+        Underlay::new(self.parts(node), Arc::new(flags), managers, &ApiPath::default())
     }
 
     pub fn want(&self, name: &str, nic: &str) {

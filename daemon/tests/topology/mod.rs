@@ -7,9 +7,9 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use daemon::gateway::{Inputs, SubnetInput};
 use daemon::host::firewall::Tools;
 use daemon::host::sys::Namespace;
+use daemon::routing::{Inputs, SubnetInput};
 
 static NUMBER: AtomicU32 = AtomicU32::new(0);
 

@@ -1,4 +1,4 @@
-# Generated from crds/src/schema by `cargo run -p crds --bin crds-gen`. Don't edit.
+# Generated from crds/src/kinds by `cargo run -p crds --bin crds-gen`. Don't edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -19,6 +19,7 @@ spec:
       openAPIV3Schema:
         properties:
           spec:
+            description: Spec of a BgpConf.
             properties:
               access:
                 description: The gateways and nodes that may use these neighbors.
@@ -44,7 +45,7 @@ spec:
                           x-kubernetes-preserve-unknown-fields: true
                           x-kubernetes-validations:
                           - message: has an unknown field; the known fields are key, operator, values
-                            rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
+                            rule: "size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)"
                         type: array
                       matchLabels:
                         additionalProperties:
@@ -54,9 +55,11 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                     x-kubernetes-validations:
                     - message: has an unknown field; the known fields are matchExpressions, matchLabels
-                      rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                      rule: "size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)"
                   vpcs:
-                    description: The VPCs whose gateways may use the BgpConf. The default is all, or none if nodeSelector is set.
+                    description: >-
+                      The VPCs whose gateways may use the BgpConf. The default is all, or none if
+                      nodeSelector is set.
                     items:
                       type: string
                     type: array
@@ -64,7 +67,7 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: has an unknown field; the known fields are nodeSelector, vpcs
-                  rule: 'size(dyn(self)) == (has(self.nodeSelector) ? 1 : 0) + (has(self.vpcs) ? 1 : 0)'
+                  rule: "size(dyn(self)) == (has(self.nodeSelector) ? 1 : 0) + (has(self.vpcs) ? 1 : 0)"
               connectTime:
                 description: Pause between attempts to connect; 5s by default.
                 x-kubernetes-int-or-string: true
@@ -106,7 +109,7 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: has an unknown field; the known fields are key, name
-                  rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.name) ? 1 : 0)'
+                  rule: "size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.name) ? 1 : 0)"
               peerASN:
                 description: The neighbors' AS number.
                 type: integer
@@ -129,15 +132,18 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: has an unknown field; the known fields are export, import
-                  rule: 'size(dyn(self)) == (has(self.export) ? 1 : 0) + (has(self.__import__) ? 1 : 0)'
+                  rule: "size(dyn(self)) == (has(self.export) ? 1 : 0) + (has(self.__import__) ? 1 : 0)"
               routerId:
                 description: An IPv4 address of the gateway pod by default.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
-            - message: has an unknown field; the known fields are access, connectTime, ebgpMultiHop, gracefulRestart, holdTime, keepaliveTime, localASN, neighbours, password, passwordSecretRef, peerASN, routeFilters, routerId
-              rule: 'size(dyn(self)) == (has(self.access) ? 1 : 0) + (has(self.connectTime) ? 1 : 0) + (has(self.ebgpMultiHop) ? 1 : 0) + (has(self.gracefulRestart) ? 1 : 0) + (has(self.holdTime) ? 1 : 0) + (has(self.keepaliveTime) ? 1 : 0) + (has(self.localASN) ? 1 : 0) + (has(self.neighbours) ? 1 : 0) + (has(self.password) ? 1 : 0) + (has(self.passwordSecretRef) ? 1 : 0) + (has(self.peerASN) ? 1 : 0) + (has(self.routeFilters) ? 1 : 0) + (has(self.routerId) ? 1 : 0)'
+            - message: >-
+                has an unknown field; the known fields are access, connectTime, ebgpMultiHop,
+                gracefulRestart, holdTime, keepaliveTime, localASN, neighbours, password,
+                passwordSecretRef, peerASN, routeFilters, routerId
+              rule: "size(dyn(self)) == (has(self.access) ? 1 : 0) + (has(self.connectTime) ? 1 : 0) + (has(self.ebgpMultiHop) ? 1 : 0) + (has(self.gracefulRestart) ? 1 : 0) + (has(self.holdTime) ? 1 : 0) + (has(self.keepaliveTime) ? 1 : 0) + (has(self.localASN) ? 1 : 0) + (has(self.neighbours) ? 1 : 0) + (has(self.password) ? 1 : 0) + (has(self.passwordSecretRef) ? 1 : 0) + (has(self.peerASN) ? 1 : 0) + (has(self.routeFilters) ? 1 : 0) + (has(self.routerId) ? 1 : 0)"
         type: object
     served: true
     storage: true

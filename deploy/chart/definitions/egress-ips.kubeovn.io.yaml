@@ -1,4 +1,4 @@
-# Generated from crds/src/schema by `cargo run -p crds --bin crds-gen`. Don't edit.
+# Generated from crds/src/kinds by `cargo run -p crds --bin crds-gen`. Don't edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -32,9 +32,12 @@ spec:
       openAPIV3Schema:
         properties:
           spec:
+            description: Spec of an EgressIP.
             properties:
               destinationCIDRs:
-                description: The destinations that see the address. The default is everything outside the cluster.
+                description: >-
+                  The destinations that see the address. The default is everything outside the
+                  cluster.
                 items:
                   type: string
                 maxItems: 256
@@ -66,7 +69,7 @@ spec:
                       x-kubernetes-preserve-unknown-fields: true
                       x-kubernetes-validations:
                       - message: has an unknown field; the known fields are key, operator, values
-                        rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
+                        rule: "size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)"
                     type: array
                   matchLabels:
                     additionalProperties:
@@ -76,9 +79,11 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: has an unknown field; the known fields are matchExpressions, matchLabels
-                  rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                  rule: "size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)"
               nodeSelector:
-                description: The nodes that may have the address. The default prefers those without a controller.
+                description: >-
+                  The nodes that may have the address. The default prefers those without a
+                  controller.
                 properties:
                   matchExpressions:
                     items:
@@ -98,7 +103,7 @@ spec:
                       x-kubernetes-preserve-unknown-fields: true
                       x-kubernetes-validations:
                       - message: has an unknown field; the known fields are key, operator, values
-                        rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
+                        rule: "size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)"
                     type: array
                   matchLabels:
                     additionalProperties:
@@ -108,7 +113,7 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: has an unknown field; the known fields are matchExpressions, matchLabels
-                  rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                  rule: "size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)"
               podSelector:
                 description: The pods in those namespaces; all by default.
                 properties:
@@ -130,7 +135,7 @@ spec:
                       x-kubernetes-preserve-unknown-fields: true
                       x-kubernetes-validations:
                       - message: has an unknown field; the known fields are key, operator, values
-                        rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
+                        rule: "size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)"
                     type: array
                   matchLabels:
                     additionalProperties:
@@ -140,7 +145,7 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: has an unknown field; the known fields are matchExpressions, matchLabels
-                  rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                  rule: "size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)"
               pool:
                 description: The IPPool, or else the Subnet, with spare addresses of the nodes' network.
                 type: string
@@ -150,33 +155,43 @@ spec:
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
-            - message: has an unknown field; the known fields are destinationCIDRs, egressIPs, namespaceSelector, nodeSelector, podSelector, pool
-              rule: 'size(dyn(self)) == (has(self.destinationCIDRs) ? 1 : 0) + (has(self.egressIPs) ? 1 : 0) + (has(self.namespaceSelector) ? 1 : 0) + (has(self.nodeSelector) ? 1 : 0) + (has(self.podSelector) ? 1 : 0) + (has(self.pool) ? 1 : 0)'
+            - message: >-
+                has an unknown field; the known fields are destinationCIDRs, egressIPs,
+                namespaceSelector, nodeSelector, podSelector, pool
+              rule: "size(dyn(self)) == (has(self.destinationCIDRs) ? 1 : 0) + (has(self.egressIPs) ? 1 : 0) + (has(self.namespaceSelector) ? 1 : 0) + (has(self.nodeSelector) ? 1 : 0) + (has(self.podSelector) ? 1 : 0) + (has(self.pool) ? 1 : 0)"
           status:
+            description: Status of an EgressIP.
             properties:
               acceptedSpec:
                 description: The last valid spec.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               conditions:
-                description: Latest observations of the object's state.
+                description: "Latest observations of the object's state: Ready."
                 items:
+                  description: One observation of an object's state.
                   properties:
                     lastTransitionTime:
+                      description: When the status changed last, in RFC 3339.
                       type: string
                     lastUpdateTime:
+                      description: When any field changed last, in RFC 3339.
                       type: string
                     message:
+                      description: Human-readable message.
                       type: string
                     observedGeneration:
+                      description: Generation of the spec that was observed.
                       format: int64
                       type: integer
                     reason:
+                      description: CamelCase reason.
                       type: string
                     status:
                       description: True, False or Unknown.
                       type: string
                     type:
+                      description: Such as Ready, Validated or Error.
                       type: string
                   type: object
                 type: array

@@ -1,4 +1,4 @@
-# Generated from crds/src/schema by `cargo run -p crds --bin crds-gen`. Don't edit.
+# Generated from crds/src/kinds by `cargo run -p crds --bin crds-gen`. Don't edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -35,6 +35,7 @@ spec:
       openAPIV3Schema:
         properties:
           spec:
+            description: Spec of an IP.
             properties:
               attachIps:
                 description: Addresses in attachSubnets.
@@ -61,7 +62,7 @@ spec:
                 description: MAC address.
                 type: string
               namespace:
-                description: Namespace of the pod.
+                description: Namespace of the pod; empty for a node's port.
                 type: string
               nodeName:
                 description: Node of the pod.
@@ -84,9 +85,12 @@ spec:
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
-            - message: has an unknown field; the known fields are attachIps, attachMacs, attachSubnets, containerID, ipAddress, macAddress, namespace, nodeName, podName, podType, subnet, v4IpAddress, v6IpAddress
+            - message: >-
+                has an unknown field; the known fields are attachIps, attachMacs,
+                attachSubnets, containerID, ipAddress, macAddress, namespace, nodeName, podName, podType,
+                subnet, v4IpAddress, v6IpAddress
               optionalOldSelf: true
-              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.attachIps) ? 1 : 0) + (has(spec.attachMacs) ? 1 : 0) + (has(spec.attachSubnets) ? 1 : 0) + (has(spec.containerID) ? 1 : 0) + (has(spec.ipAddress) ? 1 : 0) + (has(spec.macAddress) ? 1 : 0) + (has(spec.__namespace__) ? 1 : 0) + (has(spec.nodeName) ? 1 : 0) + (has(spec.podName) ? 1 : 0) + (has(spec.podType) ? 1 : 0) + (has(spec.subnet) ? 1 : 0) + (has(spec.v4IpAddress) ? 1 : 0) + (has(spec.v6IpAddress) ? 1 : 0))).isSorted()'
+              rule: "[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.attachIps) ? 1 : 0) + (has(spec.attachMacs) ? 1 : 0) + (has(spec.attachSubnets) ? 1 : 0) + (has(spec.containerID) ? 1 : 0) + (has(spec.ipAddress) ? 1 : 0) + (has(spec.macAddress) ? 1 : 0) + (has(spec.__namespace__) ? 1 : 0) + (has(spec.nodeName) ? 1 : 0) + (has(spec.podName) ? 1 : 0) + (has(spec.podType) ? 1 : 0) + (has(spec.subnet) ? 1 : 0) + (has(spec.v4IpAddress) ? 1 : 0) + (has(spec.v6IpAddress) ? 1 : 0))).isSorted()"
         type: object
     served: true
     storage: true

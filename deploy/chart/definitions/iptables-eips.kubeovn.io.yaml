@@ -1,4 +1,4 @@
-# Generated from crds/src/schema by `cargo run -p crds --bin crds-gen`. Don't edit.
+# Generated from crds/src/kinds by `cargo run -p crds --bin crds-gen`. Don't edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -42,6 +42,7 @@ spec:
       openAPIV3Schema:
         properties:
           spec:
+            description: Spec of an IptablesEIP.
             properties:
               externalSubnet:
                 description: Subnet of the address.
@@ -67,43 +68,57 @@ spec:
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
-            - message: has an unknown field; the known fields are externalSubnet, macAddress, namespace, natGwDp, qosPolicy, v4ip, v6ip
+            - message: >-
+                has an unknown field; the known fields are externalSubnet, macAddress,
+                namespace, natGwDp, qosPolicy, v4ip, v6ip
               optionalOldSelf: true
-              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.externalSubnet) ? 1 : 0) + (has(spec.macAddress) ? 1 : 0) + (has(spec.__namespace__) ? 1 : 0) + (has(spec.natGwDp) ? 1 : 0) + (has(spec.qosPolicy) ? 1 : 0) + (has(spec.v4ip) ? 1 : 0) + (has(spec.v6ip) ? 1 : 0))).isSorted()'
+              rule: "[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.externalSubnet) ? 1 : 0) + (has(spec.macAddress) ? 1 : 0) + (has(spec.__namespace__) ? 1 : 0) + (has(spec.natGwDp) ? 1 : 0) + (has(spec.qosPolicy) ? 1 : 0) + (has(spec.v4ip) ? 1 : 0) + (has(spec.v6ip) ? 1 : 0))).isSorted()"
           status:
+            description: Status of an IptablesEIP.
             properties:
               conditions:
                 description: Latest observations of the object's state.
                 items:
+                  description: One observation of an object's state.
                   properties:
                     lastTransitionTime:
+                      description: When the status changed last, in RFC 3339.
                       type: string
                     lastUpdateTime:
+                      description: When any field changed last, in RFC 3339.
                       type: string
                     message:
+                      description: Human-readable message.
                       type: string
                     observedGeneration:
+                      description: Generation of the spec that was observed.
                       format: int64
                       type: integer
                     reason:
+                      description: CamelCase reason.
                       type: string
                     status:
                       description: True, False or Unknown.
                       type: string
                     type:
+                      description: Such as Ready, Validated or Error.
                       type: string
                   type: object
                 type: array
               ip:
+                description: Address.
                 type: string
               nat:
-                description: What uses it.
+                description: "What uses it: comma list of fip, dnat, snat."
                 type: string
               qosPolicy:
+                description: QoSPolicy.
                 type: string
               ready:
+                description: The address is in place.
                 type: boolean
               redo:
+                description: Time of the gateway's last restart.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true

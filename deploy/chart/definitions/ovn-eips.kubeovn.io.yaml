@@ -1,4 +1,4 @@
-# Generated from crds/src/schema by `cargo run -p crds --bin crds-gen`. Don't edit.
+# Generated from crds/src/kinds by `cargo run -p crds --bin crds-gen`. Don't edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -42,6 +42,7 @@ spec:
       openAPIV3Schema:
         properties:
           spec:
+            description: Spec of an OvnEip.
             properties:
               bandwidth:
                 description: Limits the traffic of its addresses on the external network.
@@ -62,7 +63,7 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: has an unknown field; the known fields are egress, ingress
-                  rule: 'size(dyn(self)) == (has(self.egress) ? 1 : 0) + (has(self.ingress) ? 1 : 0)'
+                  rule: "size(dyn(self)) == (has(self.egress) ? 1 : 0) + (has(self.ingress) ? 1 : 0)"
               externalSubnet:
                 description: Subnet of the address.
                 type: string
@@ -81,45 +82,60 @@ spec:
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
-            - message: has an unknown field; the known fields are bandwidth, externalSubnet, macAddress, type, v4Ip, v6Ip
+            - message: >-
+                has an unknown field; the known fields are bandwidth, externalSubnet,
+                macAddress, type, v4Ip, v6Ip
               optionalOldSelf: true
-              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.bandwidth) ? 1 : 0) + (has(spec.externalSubnet) ? 1 : 0) + (has(spec.macAddress) ? 1 : 0) + (has(spec.type) ? 1 : 0) + (has(spec.v4Ip) ? 1 : 0) + (has(spec.v6Ip) ? 1 : 0))).isSorted()'
+              rule: "[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.bandwidth) ? 1 : 0) + (has(spec.externalSubnet) ? 1 : 0) + (has(spec.macAddress) ? 1 : 0) + (has(spec.type) ? 1 : 0) + (has(spec.v4Ip) ? 1 : 0) + (has(spec.v6Ip) ? 1 : 0))).isSorted()"
           status:
+            description: Status of an OvnEip.
             properties:
               conditions:
                 description: Latest observations of the object's state.
                 items:
+                  description: One observation of an object's state.
                   properties:
                     lastTransitionTime:
+                      description: When the status changed last, in RFC 3339.
                       type: string
                     lastUpdateTime:
+                      description: When any field changed last, in RFC 3339.
                       type: string
                     message:
+                      description: Human-readable message.
                       type: string
                     observedGeneration:
+                      description: Generation of the spec that was observed.
                       format: int64
                       type: integer
                     reason:
+                      description: CamelCase reason.
                       type: string
                     status:
                       description: True, False or Unknown.
                       type: string
                     type:
+                      description: Such as Ready, Validated or Error.
                       type: string
                   type: object
                 type: array
               macAddress:
+                description: MAC address.
                 type: string
               nat:
                 description: What uses it.
                 type: string
               ready:
+                description: The address is in place.
                 type: boolean
               type:
+                description: The type in effect.
                 type: string
               v4Ip:
+                description: IPv4 address.
                 type: string
               v6Ip:
+                description: IPv6 address.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true

@@ -1,4 +1,4 @@
-# Generated from crds/src/schema by `cargo run -p crds --bin crds-gen`. Don't edit.
+# Generated from crds/src/kinds by `cargo run -p crds --bin crds-gen`. Don't edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -39,6 +39,7 @@ spec:
       openAPIV3Schema:
         properties:
           spec:
+            description: Spec of an OvnSnatRule.
             properties:
               ipName:
                 description: IP object whose address gets it, instead of vpcSubnet.
@@ -61,44 +62,60 @@ spec:
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
-            - message: has an unknown field; the known fields are ipName, ovnEip, v4IpCidr, v6IpCidr, vpc, vpcSubnet
+            - message: >-
+                has an unknown field; the known fields are ipName, ovnEip, v4IpCidr, v6IpCidr,
+                vpc, vpcSubnet
               optionalOldSelf: true
-              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.ipName) ? 1 : 0) + (has(spec.ovnEip) ? 1 : 0) + (has(spec.v4IpCidr) ? 1 : 0) + (has(spec.v6IpCidr) ? 1 : 0) + (has(spec.vpc) ? 1 : 0) + (has(spec.vpcSubnet) ? 1 : 0))).isSorted()'
+              rule: "[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.ipName) ? 1 : 0) + (has(spec.ovnEip) ? 1 : 0) + (has(spec.v4IpCidr) ? 1 : 0) + (has(spec.v6IpCidr) ? 1 : 0) + (has(spec.vpc) ? 1 : 0) + (has(spec.vpcSubnet) ? 1 : 0))).isSorted()"
           status:
+            description: Status of an OvnSnatRule.
             properties:
               conditions:
                 description: Latest observations of the object's state.
                 items:
+                  description: One observation of an object's state.
                   properties:
                     lastTransitionTime:
+                      description: When the status changed last, in RFC 3339.
                       type: string
                     lastUpdateTime:
+                      description: When any field changed last, in RFC 3339.
                       type: string
                     message:
+                      description: Human-readable message.
                       type: string
                     observedGeneration:
+                      description: Generation of the spec that was observed.
                       format: int64
                       type: integer
                     reason:
+                      description: CamelCase reason.
                       type: string
                     status:
                       description: True, False or Unknown.
                       type: string
                     type:
+                      description: Such as Ready, Validated or Error.
                       type: string
                   type: object
                 type: array
               ready:
+                description: The rule is in place.
                 type: boolean
               v4Eip:
+                description: External IPv4 address.
                 type: string
               v4IpCidr:
+                description: Inner IPv4 sources.
                 type: string
               v6Eip:
+                description: External IPv6 address.
                 type: string
               v6IpCidr:
+                description: Inner IPv6 sources.
                 type: string
               vpc:
+                description: VPC.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true

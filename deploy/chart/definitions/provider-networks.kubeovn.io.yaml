@@ -1,4 +1,4 @@
-# Generated from crds/src/schema by `cargo run -p crds --bin crds-gen`. Don't edit.
+# Generated from crds/src/kinds by `cargo run -p crds --bin crds-gen`. Don't edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -36,6 +36,7 @@ spec:
                 type: string
             type: object
           spec:
+            description: Spec of a ProviderNetwork.
             properties:
               autoCreateVlanSubinterfaces:
                 description: Create a VLAN interface, such as eth1.100, that is named as the NIC but missing.
@@ -43,6 +44,7 @@ spec:
               customInterfaces:
                 description: NICs of particular nodes.
                 items:
+                  description: The NIC of some nodes.
                   properties:
                     interface:
                       description: NIC.
@@ -60,7 +62,7 @@ spec:
                   x-kubernetes-preserve-unknown-fields: true
                   x-kubernetes-validations:
                   - message: has an unknown field; the known fields are interface, nodes
-                    rule: 'size(dyn(self)) == (has(self.interface) ? 1 : 0) + (has(self.nodes) ? 1 : 0)'
+                    rule: "size(dyn(self)) == (has(self.interface) ? 1 : 0) + (has(self.nodes) ? 1 : 0)"
                 maxItems: 32768
                 type: array
               defaultInterface:
@@ -99,7 +101,7 @@ spec:
                       x-kubernetes-preserve-unknown-fields: true
                       x-kubernetes-validations:
                       - message: has an unknown field; the known fields are key, operator, values
-                        rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
+                        rule: "size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)"
                     type: array
                   matchLabels:
                     additionalProperties:
@@ -109,7 +111,7 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: has an unknown field; the known fields are matchExpressions, matchLabels
-                  rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                  rule: "size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)"
               preserveVlanInterfaces:
                 description: Move the addresses and routes of the NIC's VLAN interfaces to the bridge.
                 type: boolean
@@ -128,45 +130,61 @@ spec:
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
-            - message: has an unknown field; the known fields are autoCreateVlanSubinterfaces, customInterfaces, defaultInterface, exchangeLinkName, excludeNodes, nodeSelector, preserveVlanInterfaces, vlanInterfaces
+            - message: >-
+                has an unknown field; the known fields are autoCreateVlanSubinterfaces,
+                customInterfaces, defaultInterface, exchangeLinkName, excludeNodes, nodeSelector,
+                preserveVlanInterfaces, vlanInterfaces
               optionalOldSelf: true
-              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.autoCreateVlanSubinterfaces) ? 1 : 0) + (has(spec.customInterfaces) ? 1 : 0) + (has(spec.defaultInterface) ? 1 : 0) + (has(spec.exchangeLinkName) ? 1 : 0) + (has(spec.excludeNodes) ? 1 : 0) + (has(spec.nodeSelector) ? 1 : 0) + (has(spec.preserveVlanInterfaces) ? 1 : 0) + (has(spec.vlanInterfaces) ? 1 : 0))).isSorted()'
+              rule: "[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.autoCreateVlanSubinterfaces) ? 1 : 0) + (has(spec.customInterfaces) ? 1 : 0) + (has(spec.defaultInterface) ? 1 : 0) + (has(spec.exchangeLinkName) ? 1 : 0) + (has(spec.excludeNodes) ? 1 : 0) + (has(spec.nodeSelector) ? 1 : 0) + (has(spec.preserveVlanInterfaces) ? 1 : 0) + (has(spec.vlanInterfaces) ? 1 : 0))).isSorted()"
           status:
+            description: Status of a ProviderNetwork.
             properties:
               conditions:
+                description: Latest observations of the state of each node.
                 items:
+                  description: One observation of an object's state.
                   properties:
                     lastTransitionTime:
+                      description: When the status changed last, in RFC 3339.
                       type: string
                     lastUpdateTime:
+                      description: When any field changed last, in RFC 3339.
                       type: string
                     message:
+                      description: Human-readable message.
                       type: string
                     node:
                       type: string
                     observedGeneration:
+                      description: Generation of the spec that was observed.
                       format: int64
                       type: integer
                     reason:
+                      description: CamelCase reason.
                       type: string
                     status:
                       description: True, False or Unknown.
                       type: string
                     type:
+                      description: Such as Ready, Validated or Error.
                       type: string
                   type: object
                 type: array
               notReadyNodes:
+                description: Member nodes that are not ready.
                 items:
                   type: string
                 type: array
               ready:
+                description: All member nodes are ready.
                 type: boolean
               readyNodes:
+                description: Member nodes that are ready.
                 items:
                   type: string
                 type: array
               vlans:
+                description: Vlans that use it.
                 items:
                   type: string
                 type: array

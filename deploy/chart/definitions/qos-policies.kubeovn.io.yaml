@@ -1,4 +1,4 @@
-# Generated from crds/src/schema by `cargo run -p crds --bin crds-gen`. Don't edit.
+# Generated from crds/src/kinds by `cargo run -p crds --bin crds-gen`. Don't edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -27,10 +27,12 @@ spec:
       openAPIV3Schema:
         properties:
           spec:
+            description: Spec of a QoSPolicy.
             properties:
               bandwidthLimitRules:
                 description: Limits.
                 items:
+                  description: A limit.
                   properties:
                     burstMax:
                       description: Megabytes.
@@ -43,13 +45,13 @@ spec:
                       description: ingress or egress.
                       type: string
                     interface:
-                      description: 'Interface in the gateway''s pod: eth0 or net1.'
+                      description: "Interface in the gateway's pod: eth0 or net1."
                       type: string
                     matchType:
                       description: ip.
                       type: string
                     matchValue:
-                      description: src <cidr> or dst <cidr>.
+                      description: "`src <cidr>` or `dst <cidr>`."
                       type: string
                     name:
                       description: Name of the rule.
@@ -69,8 +71,10 @@ spec:
                   type: object
                   x-kubernetes-preserve-unknown-fields: true
                   x-kubernetes-validations:
-                  - message: has an unknown field; the known fields are burstMax, direction, interface, matchType, matchValue, name, priority, rateMax
-                    rule: 'size(dyn(self)) == (has(self.burstMax) ? 1 : 0) + (has(self.direction) ? 1 : 0) + (has(self.interface) ? 1 : 0) + (has(self.matchType) ? 1 : 0) + (has(self.matchValue) ? 1 : 0) + (has(self.name) ? 1 : 0) + (has(self.priority) ? 1 : 0) + (has(self.rateMax) ? 1 : 0)'
+                  - message: >-
+                      has an unknown field; the known fields are burstMax, direction, interface,
+                      matchType, matchValue, name, priority, rateMax
+                    rule: "size(dyn(self)) == (has(self.burstMax) ? 1 : 0) + (has(self.direction) ? 1 : 0) + (has(self.interface) ? 1 : 0) + (has(self.matchType) ? 1 : 0) + (has(self.matchValue) ? 1 : 0) + (has(self.name) ? 1 : 0) + (has(self.priority) ? 1 : 0) + (has(self.rateMax) ? 1 : 0)"
                 maxItems: 32768
                 type: array
               bindingType:
@@ -82,14 +86,18 @@ spec:
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
-            - message: has an unknown field; the known fields are bandwidthLimitRules, bindingType, shared
+            - message: >-
+                has an unknown field; the known fields are bandwidthLimitRules, bindingType,
+                shared
               optionalOldSelf: true
-              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.bandwidthLimitRules) ? 1 : 0) + (has(spec.bindingType) ? 1 : 0) + (has(spec.shared) ? 1 : 0))).isSorted()'
+              rule: "[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.bandwidthLimitRules) ? 1 : 0) + (has(spec.bindingType) ? 1 : 0) + (has(spec.shared) ? 1 : 0))).isSorted()"
           status:
+            description: Status of a QoSPolicy.
             properties:
               bandwidthLimitRules:
-                description: Limits.
+                description: As in spec.
                 items:
+                  description: A limit.
                   properties:
                     burstMax:
                       description: Megabytes.
@@ -102,13 +110,13 @@ spec:
                       description: ingress or egress.
                       type: string
                     interface:
-                      description: 'Interface in the gateway''s pod: eth0 or net1.'
+                      description: "Interface in the gateway's pod: eth0 or net1."
                       type: string
                     matchType:
                       description: ip.
                       type: string
                     matchValue:
-                      description: src <cidr> or dst <cidr>.
+                      description: "`src <cidr>` or `dst <cidr>`."
                       type: string
                     name:
                       description: Name of the rule.
@@ -134,22 +142,29 @@ spec:
               conditions:
                 description: Latest observations of the object's state.
                 items:
+                  description: One observation of an object's state.
                   properties:
                     lastTransitionTime:
+                      description: When the status changed last, in RFC 3339.
                       type: string
                     lastUpdateTime:
+                      description: When any field changed last, in RFC 3339.
                       type: string
                     message:
+                      description: Human-readable message.
                       type: string
                     observedGeneration:
+                      description: Generation of the spec that was observed.
                       format: int64
                       type: integer
                     reason:
+                      description: CamelCase reason.
                       type: string
                     status:
                       description: True, False or Unknown.
                       type: string
                     type:
+                      description: Such as Ready, Validated or Error.
                       type: string
                   type: object
                 type: array

@@ -1,4 +1,4 @@
-# Generated from crds/src/schema by `cargo run -p crds --bin crds-gen`. Don't edit.
+# Generated from crds/src/kinds by `cargo run -p crds --bin crds-gen`. Don't edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -36,6 +36,7 @@ spec:
       openAPIV3Schema:
         properties:
           spec:
+            description: Spec of a RouterLBRule.
             properties:
               endpoints:
                 description: Backend addresses; they win over the selector.
@@ -51,6 +52,7 @@ spec:
               ports:
                 description: Ports of the VIP.
                 items:
+                  description: A port of a rule.
                   properties:
                     name:
                       description: Name of the port.
@@ -74,7 +76,7 @@ spec:
                   x-kubernetes-preserve-unknown-fields: true
                   x-kubernetes-validations:
                   - message: has an unknown field; the known fields are name, port, protocol, targetPort
-                    rule: 'size(dyn(self)) == (has(self.name) ? 1 : 0) + (has(self.port) ? 1 : 0) + (has(self.protocol) ? 1 : 0) + (has(self.targetPort) ? 1 : 0)'
+                    rule: "size(dyn(self)) == (has(self.name) ? 1 : 0) + (has(self.port) ? 1 : 0) + (has(self.protocol) ? 1 : 0) + (has(self.targetPort) ? 1 : 0)"
                 maxItems: 32768
                 type: array
               selector:
@@ -91,36 +93,48 @@ spec:
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
-            - message: has an unknown field; the known fields are endpoints, namespace, ovnEip, ports, selector, sessionAffinity, vpc
+            - message: >-
+                has an unknown field; the known fields are endpoints, namespace, ovnEip, ports,
+                selector, sessionAffinity, vpc
               optionalOldSelf: true
-              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.endpoints) ? 1 : 0) + (has(spec.__namespace__) ? 1 : 0) + (has(spec.ovnEip) ? 1 : 0) + (has(spec.ports) ? 1 : 0) + (has(spec.selector) ? 1 : 0) + (has(spec.sessionAffinity) ? 1 : 0) + (has(spec.vpc) ? 1 : 0))).isSorted()'
+              rule: "[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.endpoints) ? 1 : 0) + (has(spec.__namespace__) ? 1 : 0) + (has(spec.ovnEip) ? 1 : 0) + (has(spec.ports) ? 1 : 0) + (has(spec.selector) ? 1 : 0) + (has(spec.sessionAffinity) ? 1 : 0) + (has(spec.vpc) ? 1 : 0))).isSorted()"
           status:
+            description: Status of a SwitchLBRule and of a RouterLBRule.
             properties:
               conditions:
                 description: Latest observations of the object's state.
                 items:
+                  description: One observation of an object's state.
                   properties:
                     lastTransitionTime:
+                      description: When the status changed last, in RFC 3339.
                       type: string
                     lastUpdateTime:
+                      description: When any field changed last, in RFC 3339.
                       type: string
                     message:
+                      description: Human-readable message.
                       type: string
                     observedGeneration:
+                      description: Generation of the spec that was observed.
                       format: int64
                       type: integer
                     reason:
+                      description: CamelCase reason.
                       type: string
                     status:
                       description: True, False or Unknown.
                       type: string
                     type:
+                      description: Such as Ready, Validated or Error.
                       type: string
                   type: object
                 type: array
               ports:
+                description: 53/UDP,53/TCP.
                 type: string
               service:
+                description: Generated Service, namespace/name.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true

@@ -1,4 +1,4 @@
-# Generated from crds/src/schema by `cargo run -p crds --bin crds-gen`. Don't edit.
+# Generated from crds/src/kinds by `cargo run -p crds --bin crds-gen`. Don't edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -73,24 +73,27 @@ spec:
                   rule: self.matches('^[^0-9]')
             type: object
           spec:
+            description: Spec of a Subnet.
             properties:
               acls:
                 description: OVN ACLs on the subnet's logical switch.
                 items:
+                  description: A raw ACL.
                   properties:
                     action:
                       description: allow, allow-related, allow-stateless, drop, reject or pass.
                       maxLength: 24
                       type: string
                       x-kubernetes-validations:
-                      - message: 'must be one of: allow, allow-related, allow-stateless, drop, reject, pass'
-                        rule: self.matches(r'^\s*((?i)allow|allow-related|allow-stateless|drop|reject|pass)[\s,]*$')
+                      - message: "must be one of: allow, allow-related, allow-stateless, drop, reject, pass"
+                        rule: >-
+                          self.matches(r'^\s*((?i)allow|allow-related|allow-stateless|drop|reject|pass)[\s,]*$')
                     direction:
                       description: from-lport filters what a port sends, to-lport what it receives.
                       maxLength: 24
                       type: string
                       x-kubernetes-validations:
-                      - message: 'must be one of: from-lport, to-lport'
+                      - message: "must be one of: from-lport, to-lport"
                         rule: self.matches(r'^\s*((?i)from-lport|to-lport)[\s,]*$')
                     match:
                       description: OVN match expression.
@@ -104,7 +107,7 @@ spec:
                   x-kubernetes-preserve-unknown-fields: true
                   x-kubernetes-validations:
                   - message: has an unknown field; the known fields are action, direction, match, priority
-                    rule: 'size(dyn(self)) == (has(self.action) ? 1 : 0) + (has(self.direction) ? 1 : 0) + (has(self.match) ? 1 : 0) + (has(self.priority) ? 1 : 0)'
+                    rule: "size(dyn(self)) == (has(self.action) ? 1 : 0) + (has(self.direction) ? 1 : 0) + (has(self.match) ? 1 : 0) + (has(self.priority) ? 1 : 0)"
                 maxItems: 32768
                 type: array
               allocation:
@@ -134,7 +137,7 @@ spec:
                           x-kubernetes-preserve-unknown-fields: true
                           x-kubernetes-validations:
                           - message: has an unknown field; the known fields are key, operator, values
-                            rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
+                            rule: "size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)"
                         type: array
                       matchLabels:
                         additionalProperties:
@@ -144,14 +147,14 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                     x-kubernetes-validations:
                     - message: has an unknown field; the known fields are matchExpressions, matchLabels
-                      rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                      rule: "size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)"
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: has an unknown field; the known fields are closed, nodeSelector
-                  rule: 'size(dyn(self)) == (has(self.closed) ? 1 : 0) + (has(self.nodeSelector) ? 1 : 0)'
+                  rule: "size(dyn(self)) == (has(self.closed) ? 1 : 0) + (has(self.nodeSelector) ? 1 : 0)"
               allowEWTraffic:
-                description: 'With acls: allow traffic within the subnet.'
+                description: "With acls: allow traffic within the subnet."
                 type: boolean
               allowSubnets:
                 description: CIDRs that a private subnet may exchange traffic with.
@@ -165,10 +168,10 @@ spec:
                 description: Subnet of namespaces that have no other.
                 type: boolean
               dhcpV4Options:
-                description: 'DHCPv4 options: name=value, comma separated.'
+                description: "DHCPv4 options: name=value, comma separated."
                 type: string
               dhcpV6Options:
-                description: 'DHCPv6 options: name=value, comma separated.'
+                description: "DHCPv6 options: name=value, comma separated."
                 type: string
               disableGatewayCheck:
                 description: Pods start without waiting for a reply from the gateway.
@@ -189,7 +192,7 @@ spec:
                 description: OVN sends router advertisements.
                 type: boolean
               enableLb:
-                description: Attach the VPC's load balancers.
+                description: Attach the VPC's load balancers; as the controller's flag by default.
                 type: boolean
               enableMulticastSnoop:
                 description: IGMP and MLD snooping. The querier takes one address.
@@ -206,7 +209,7 @@ spec:
                 description: One address per family, comma separated; the first usable by default.
                 type: string
               gatewayNode:
-                description: 'Gateway nodes of a centralized subnet: n1,n2 or n1:ip,n2:ip.'
+                description: "Gateway nodes of a centralized subnet: n1,n2 or n1:ip,n2:ip."
                 type: string
               gatewayNodeSelectors:
                 description: Used when gatewayNode is empty.
@@ -230,7 +233,7 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                         x-kubernetes-validations:
                         - message: has an unknown field; the known fields are key, operator, values
-                          rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
+                          rule: "size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)"
                       type: array
                     matchLabels:
                       additionalProperties:
@@ -240,31 +243,33 @@ spec:
                   x-kubernetes-preserve-unknown-fields: true
                   x-kubernetes-validations:
                   - message: has an unknown field; the known fields are matchExpressions, matchLabels
-                    rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                    rule: "size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)"
                 maxItems: 32768
                 type: array
               gatewayType:
                 description: distributed or centralized.
                 type: string
               ipv6RAConfigs:
-                description: 'Settings of router advertisements: name=value, comma separated.'
+                description: "Settings of router advertisements: name=value, comma separated."
                 type: string
               loadBalancer:
                 description: Provides addresses for LoadBalancer Services.
                 properties:
                   autoAssign:
-                    description: If false, only Services that name the pool or Weir's class use it; true by default.
+                    description: >-
+                      If false, only Services that name the pool or Weir's class use it; true by
+                      default.
                     type: boolean
                   interface:
                     description: The interface for layer2 on nodes that have no address in the subnet.
                     type: string
                   modes:
-                    description: 'How the addresses are served: layer2, bgp or router. A pool needs at least one mode.'
+                    description: "How the addresses are served: layer2, bgp or router. A pool needs at least one mode."
                     items:
                       maxLength: 24
                       type: string
                       x-kubernetes-validations:
-                      - message: 'must be one of: layer2, bgp, router'
+                      - message: "must be one of: layer2, bgp, router"
                         rule: self.matches(r'^\s*((?i)layer2|l2|bgp|router)[\s,]*$')
                     maxItems: 8
                     type: array
@@ -274,13 +279,17 @@ spec:
                       type: string
                     type: array
                   shareAcrossNamespaces:
-                    description: Lets Services of different namespaces share an address, unless one is restricted; false by default.
+                    description: >-
+                      Lets Services of different namespaces share an address, unless one is
+                      restricted; false by default.
                     type: boolean
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
-                - message: has an unknown field; the known fields are autoAssign, interface, modes, namespaces, shareAcrossNamespaces
-                  rule: 'size(dyn(self)) == (has(self.autoAssign) ? 1 : 0) + (has(self.interface) ? 1 : 0) + (has(self.modes) ? 1 : 0) + (has(self.namespaces) ? 1 : 0) + (has(self.shareAcrossNamespaces) ? 1 : 0)'
+                - message: >-
+                    has an unknown field; the known fields are autoAssign, interface, modes,
+                    namespaces, shareAcrossNamespaces
+                  rule: "size(dyn(self)) == (has(self.autoAssign) ? 1 : 0) + (has(self.interface) ? 1 : 0) + (has(self.modes) ? 1 : 0) + (has(self.namespaces) ? 1 : 0) + (has(self.shareAcrossNamespaces) ? 1 : 0)"
               logicalGateway:
                 description: Underlay subnet whose gateway is a logical router port.
                 type: boolean
@@ -311,7 +320,7 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                         x-kubernetes-validations:
                         - message: has an unknown field; the known fields are key, operator, values
-                          rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
+                          rule: "size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)"
                       type: array
                     matchLabels:
                       additionalProperties:
@@ -321,7 +330,7 @@ spec:
                   x-kubernetes-preserve-unknown-fields: true
                   x-kubernetes-validations:
                   - message: has an unknown field; the known fields are matchExpressions, matchLabels
-                    rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                    rule: "size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)"
                 maxItems: 32768
                 type: array
               namespaces:
@@ -335,13 +344,14 @@ spec:
               natOutgoingPolicyRules:
                 description: Exceptions to natOutgoing. The first match wins.
                 items:
+                  description: An exception from `natOutgoing`.
                   properties:
                     action:
                       description: nat translates the source, forward keeps it.
                       maxLength: 24
                       type: string
                       x-kubernetes-validations:
-                      - message: 'must be one of: nat, forward'
+                      - message: "must be one of: nat, forward"
                         rule: self.matches(r'^\s*((?i)nat|forward)[\s,]*$')
                     match:
                       description: Packets that the rule applies to.
@@ -356,12 +366,12 @@ spec:
                       x-kubernetes-preserve-unknown-fields: true
                       x-kubernetes-validations:
                       - message: has an unknown field; the known fields are dstIPs, srcIPs
-                        rule: 'size(dyn(self)) == (has(self.dstIPs) ? 1 : 0) + (has(self.srcIPs) ? 1 : 0)'
+                        rule: "size(dyn(self)) == (has(self.dstIPs) ? 1 : 0) + (has(self.srcIPs) ? 1 : 0)"
                   type: object
                   x-kubernetes-preserve-unknown-fields: true
                   x-kubernetes-validations:
                   - message: has an unknown field; the known fields are action, match
-                    rule: 'size(dyn(self)) == (has(self.action) ? 1 : 0) + (has(self.match) ? 1 : 0)'
+                    rule: "size(dyn(self)) == (has(self.action) ? 1 : 0) + (has(self.match) ? 1 : 0)"
                 maxItems: 32768
                 type: array
               nodeNetwork:
@@ -405,7 +415,7 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: has an unknown field; the known fields are overlayOnlyRouting
-                  rule: 'size(dyn(self)) == (has(self.overlayOnlyRouting) ? 1 : 0)'
+                  rule: "size(dyn(self)) == (has(self.overlayOnlyRouting) ? 1 : 0)"
               u2oInterconnection:
                 description: Route between this underlay subnet and the overlay.
                 type: boolean
@@ -426,56 +436,82 @@ spec:
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
-            - message: has an unknown field; the known fields are acls, allocation, allowEWTraffic, allowSubnets, cidrBlock, default, dhcpV4Options, dhcpV6Options, disableGatewayCheck, disableInterConnection, enableDHCP, enableEcmp, enableExternalLBAddress, enableIPv6RA, enableLb, enableMulticastSnoop, excludeIps, externalEgressGateway, gateway, gatewayNode, gatewayNodeSelectors, gatewayType, ipv6RAConfigs, loadBalancer, logicalGateway, mtu, namespaceSelectors, namespaces, natOutgoing, natOutgoingPolicyRules, nodeNetwork, policyRoutingPriority, policyRoutingTableID, private, protocol, provider, routeTable, u2oFeatures, u2oInterconnection, u2oInterconnectionIP, vips, vlan, vpc
+            - message: >-
+                has an unknown field; the known fields are acls, allocation, allowEWTraffic,
+                allowSubnets, cidrBlock, default, dhcpV4Options, dhcpV6Options,
+                disableGatewayCheck, disableInterConnection, enableDHCP, enableEcmp, enableExternalLBAddress,
+                enableIPv6RA, enableLb, enableMulticastSnoop, excludeIps, externalEgressGateway,
+                gateway, gatewayNode, gatewayNodeSelectors, gatewayType, ipv6RAConfigs, loadBalancer,
+                logicalGateway, mtu, namespaceSelectors, namespaces, natOutgoing,
+                natOutgoingPolicyRules, nodeNetwork, policyRoutingPriority, policyRoutingTableID, private,
+                protocol, provider, routeTable, u2oFeatures, u2oInterconnection, u2oInterconnectionIP,
+                vips, vlan, vpc
               optionalOldSelf: true
-              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.acls) ? 1 : 0) + (has(spec.allocation) ? 1 : 0) + (has(spec.allowEWTraffic) ? 1 : 0) + (has(spec.allowSubnets) ? 1 : 0) + (has(spec.cidrBlock) ? 1 : 0) + (has(spec.default) ? 1 : 0) + (has(spec.dhcpV4Options) ? 1 : 0) + (has(spec.dhcpV6Options) ? 1 : 0) + (has(spec.disableGatewayCheck) ? 1 : 0) + (has(spec.disableInterConnection) ? 1 : 0) + (has(spec.enableDHCP) ? 1 : 0) + (has(spec.enableEcmp) ? 1 : 0) + (has(spec.enableExternalLBAddress) ? 1 : 0) + (has(spec.enableIPv6RA) ? 1 : 0) + (has(spec.enableLb) ? 1 : 0) + (has(spec.enableMulticastSnoop) ? 1 : 0) + (has(spec.excludeIps) ? 1 : 0) + (has(spec.externalEgressGateway) ? 1 : 0) + (has(spec.gateway) ? 1 : 0) + (has(spec.gatewayNode) ? 1 : 0) + (has(spec.gatewayNodeSelectors) ? 1 : 0) + (has(spec.gatewayType) ? 1 : 0) + (has(spec.ipv6RAConfigs) ? 1 : 0) + (has(spec.loadBalancer) ? 1 : 0) + (has(spec.logicalGateway) ? 1 : 0) + (has(spec.mtu) ? 1 : 0) + (has(spec.namespaceSelectors) ? 1 : 0) + (has(spec.namespaces) ? 1 : 0) + (has(spec.natOutgoing) ? 1 : 0) + (has(spec.natOutgoingPolicyRules) ? 1 : 0) + (has(spec.nodeNetwork) ? 1 : 0) + (has(spec.policyRoutingPriority) ? 1 : 0) + (has(spec.policyRoutingTableID) ? 1 : 0) + (has(spec.private) ? 1 : 0) + (has(spec.protocol) ? 1 : 0) + (has(spec.provider) ? 1 : 0) + (has(spec.routeTable) ? 1 : 0) + (has(spec.u2oFeatures) ? 1 : 0) + (has(spec.u2oInterconnection) ? 1 : 0) + (has(spec.u2oInterconnectionIP) ? 1 : 0) + (has(spec.vips) ? 1 : 0) + (has(spec.vlan) ? 1 : 0) + (has(spec.vpc) ? 1 : 0))).isSorted()'
+              rule: "[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.acls) ? 1 : 0) + (has(spec.allocation) ? 1 : 0) + (has(spec.allowEWTraffic) ? 1 : 0) + (has(spec.allowSubnets) ? 1 : 0) + (has(spec.cidrBlock) ? 1 : 0) + (has(spec.default) ? 1 : 0) + (has(spec.dhcpV4Options) ? 1 : 0) + (has(spec.dhcpV6Options) ? 1 : 0) + (has(spec.disableGatewayCheck) ? 1 : 0) + (has(spec.disableInterConnection) ? 1 : 0) + (has(spec.enableDHCP) ? 1 : 0) + (has(spec.enableEcmp) ? 1 : 0) + (has(spec.enableExternalLBAddress) ? 1 : 0) + (has(spec.enableIPv6RA) ? 1 : 0) + (has(spec.enableLb) ? 1 : 0) + (has(spec.enableMulticastSnoop) ? 1 : 0) + (has(spec.excludeIps) ? 1 : 0) + (has(spec.externalEgressGateway) ? 1 : 0) + (has(spec.gateway) ? 1 : 0) + (has(spec.gatewayNode) ? 1 : 0) + (has(spec.gatewayNodeSelectors) ? 1 : 0) + (has(spec.gatewayType) ? 1 : 0) + (has(spec.ipv6RAConfigs) ? 1 : 0) + (has(spec.loadBalancer) ? 1 : 0) + (has(spec.logicalGateway) ? 1 : 0) + (has(spec.mtu) ? 1 : 0) + (has(spec.namespaceSelectors) ? 1 : 0) + (has(spec.namespaces) ? 1 : 0) + (has(spec.natOutgoing) ? 1 : 0) + (has(spec.natOutgoingPolicyRules) ? 1 : 0) + (has(spec.nodeNetwork) ? 1 : 0) + (has(spec.policyRoutingPriority) ? 1 : 0) + (has(spec.policyRoutingTableID) ? 1 : 0) + (has(spec.private) ? 1 : 0) + (has(spec.protocol) ? 1 : 0) + (has(spec.provider) ? 1 : 0) + (has(spec.routeTable) ? 1 : 0) + (has(spec.u2oFeatures) ? 1 : 0) + (has(spec.u2oInterconnection) ? 1 : 0) + (has(spec.u2oInterconnectionIP) ? 1 : 0) + (has(spec.vips) ? 1 : 0) + (has(spec.vlan) ? 1 : 0) + (has(spec.vpc) ? 1 : 0))).isSorted()"
           status:
+            description: Status of a Subnet.
             properties:
               acceptedSpec:
-                description: The last spec that passed validation. It stays in effect while an edit is rejected.
+                description: >-
+                  The last spec that passed validation, with its defaults, or empty. It stays in
+                  effect while an edit is rejected.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               activateGateway:
+                description: Active node of a centralized subnet.
                 type: string
               conditions:
-                description: Latest observations of the object's state.
+                description: "Latest observations of the object's state: Validated, Ready, Error."
                 items:
+                  description: One observation of an object's state.
                   properties:
                     lastTransitionTime:
+                      description: When the status changed last, in RFC 3339.
                       type: string
                     lastUpdateTime:
+                      description: When any field changed last, in RFC 3339.
                       type: string
                     message:
+                      description: Human-readable message.
                       type: string
                     observedGeneration:
+                      description: Generation of the spec that was observed.
                       format: int64
                       type: integer
                     reason:
+                      description: CamelCase reason.
                       type: string
                     status:
                       description: True, False or Unknown.
                       type: string
                     type:
+                      description: Such as Ready, Validated or Error.
                       type: string
                   type: object
                 type: array
               dhcpV4OptionsUUID:
+                description: Row of the IPv4 DHCP options.
                 type: string
               dhcpV6OptionsUUID:
+                description: Row of the IPv6 DHCP options.
                 type: string
               mcastQuerierIP:
+                description: Address of the multicast querier.
                 type: string
               mcastQuerierMAC:
+                description: MAC address of the multicast querier.
                 type: string
               natOutgoingPolicyRules:
+                description: The rules with their ids.
                 items:
+                  description: A rule with the id under which nodes know it.
                   properties:
                     action:
                       description: nat translates the source, forward keeps it.
                       maxLength: 24
                       type: string
                       x-kubernetes-validations:
-                      - message: 'must be one of: nat, forward'
+                      - message: "must be one of: nat, forward"
                         rule: self.matches(r'^\s*((?i)nat|forward)[\s,]*$')
                     match:
                       description: Packets that the rule applies to.
@@ -488,31 +524,43 @@ spec:
                           type: string
                       type: object
                     ruleID:
+                      description: First 12 hex digits of SHA-256 over subnet, index and rule.
                       type: string
                   type: object
                 maxItems: 32768
                 type: array
               u2oInterconnectionIP:
+                description: Address of the underlay-to-overlay router port.
                 type: string
               u2oInterconnectionMAC:
+                description: MAC address of the underlay-to-overlay router port.
                 type: string
               u2oInterconnectionVPC:
+                description: VPC of the underlay-to-overlay router port.
                 type: string
               v4availableIPrange:
+                description: The ranges of free IPv4 addresses, as a-b,c.
                 type: string
               v4availableIPs:
+                description: Free IPv4 addresses.
                 type: number
               v4usingIPrange:
+                description: The ranges of used IPv4 addresses, as a-b,c.
                 type: string
               v4usingIPs:
+                description: Used IPv4 addresses.
                 type: number
               v6availableIPrange:
+                description: The ranges of free IPv6 addresses, as a-b,c.
                 type: string
               v6availableIPs:
+                description: Free IPv6 addresses.
                 type: number
               v6usingIPrange:
+                description: The ranges of used IPv6 addresses, as a-b,c.
                 type: string
               v6usingIPs:
+                description: Used IPv6 addresses.
                 type: number
             type: object
             x-kubernetes-preserve-unknown-fields: true

@@ -1,4 +1,4 @@
-# Generated from crds/src/schema by `cargo run -p crds --bin crds-gen`. Don't edit.
+# Generated from crds/src/kinds by `cargo run -p crds --bin crds-gen`. Don't edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -37,9 +37,12 @@ spec:
       openAPIV3Schema:
         properties:
           spec:
+            description: Spec of a TenantNetworkClass.
             properties:
               allowDefaultNetwork:
-                description: Pods of a namespace without a primary network use the default subnet instead of waiting.
+                description: >-
+                  Pods of a namespace without a primary network use the default subnet instead of
+                  waiting.
                 type: boolean
               allowedCIDRs:
                 description: The ranges that networks must lie in.
@@ -52,7 +55,9 @@ spec:
                 maxItems: 64
                 type: array
               exclusiveCIDRs:
-                description: The default VPC rejects connections to all of those ranges, and not only to the networks in them.
+                description: >-
+                  The default VPC rejects connections to all of those ranges, and not only to the
+                  networks in them.
                 type: boolean
               externalBandwidth:
                 description: Limits each network's external traffic.
@@ -73,9 +78,11 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: has an unknown field; the known fields are egress, ingress
-                  rule: 'size(dyn(self)) == (has(self.egress) ? 1 : 0) + (has(self.ingress) ? 1 : 0)'
+                  rule: "size(dyn(self)) == (has(self.egress) ? 1 : 0) + (has(self.ingress) ? 1 : 0)"
               externalNameDomains:
-                description: The outside domains, with their subdomains, to which the namespaces' ExternalName Services may lead.
+                description: >-
+                  The outside domains, with their subdomains, to which the namespaces'
+                  ExternalName Services may lead.
                 items:
                   maxLength: 254
                   type: string
@@ -105,7 +112,7 @@ spec:
                       x-kubernetes-preserve-unknown-fields: true
                       x-kubernetes-validations:
                       - message: has an unknown field; the known fields are key, operator, values
-                        rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
+                        rule: "size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)"
                     type: array
                   matchLabels:
                     additionalProperties:
@@ -115,7 +122,7 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: has an unknown field; the known fields are matchExpressions, matchLabels
-                  rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                  rule: "size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)"
               quota:
                 description: Limits for each namespace.
                 properties:
@@ -141,24 +148,32 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: has an unknown field; the known fields are addresses, eips, networks
-                  rule: 'size(dyn(self)) == (has(self.addresses) ? 1 : 0) + (has(self.eips) ? 1 : 0) + (has(self.networks) ? 1 : 0)'
+                  rule: "size(dyn(self)) == (has(self.addresses) ? 1 : 0) + (has(self.eips) ? 1 : 0) + (has(self.networks) ? 1 : 0)"
               routed:
-                description: Gives each namespace an isolated network with unique addresses, without a TenantNetwork.
+                description: >-
+                  Gives each namespace an isolated network with unique addresses, without a
+                  TenantNetwork.
                 properties:
                   blockSize:
-                    description: The addresses in a block, a power of two; 256 by default. A namespace gets more blocks up to quota.addresses.
+                    description: >-
+                      The addresses in a block, a power of two; 256 by default. A namespace gets more
+                      blocks up to quota.addresses.
                     format: int32
                     maximum: 4096
                     minimum: 8
                     type: integer
                   blockedCIDRs:
-                    description: Destinations that natOutgoing does not reach, even if they are public or in privateCIDRs.
+                    description: >-
+                      Destinations that natOutgoing does not reach, even if they are public or in
+                      privateCIDRs.
                     items:
                       type: string
                     maxItems: 64
                     type: array
                   cidrs:
-                    description: The ranges from which namespaces get their blocks. Nothing that the cluster reaches may use them.
+                    description: >-
+                      The ranges from which namespaces get their blocks. Nothing that the cluster
+                      reaches may use them.
                     items:
                       type: string
                     maxItems: 64
@@ -168,13 +183,17 @@ spec:
                     description: Who may reach the tenants' pods and Services; nobody by default.
                     properties:
                       cidrs:
-                        description: Other hosts that have a route to the default VPC, such as a control plane outside the nodes.
+                        description: >-
+                          Other hosts that have a route to the default VPC, such as a control plane
+                          outside the nodes.
                         items:
                           type: string
                         maxItems: 16
                         type: array
                       hostNetwork:
-                        description: All processes on the nodes' own network. That includes the API server when it calls a webhook.
+                        description: >-
+                          All processes on the nodes' own network. That includes the API server when it
+                          calls a webhook.
                         type: boolean
                       namespaces:
                         description: Namespaces, such as those of the Ingress controller and of Prometheus.
@@ -186,12 +205,14 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                     x-kubernetes-validations:
                     - message: has an unknown field; the known fields are cidrs, hostNetwork, namespaces
-                      rule: 'size(dyn(self)) == (has(self.cidrs) ? 1 : 0) + (has(self.hostNetwork) ? 1 : 0) + (has(self.namespaces) ? 1 : 0)'
+                      rule: "size(dyn(self)) == (has(self.cidrs) ? 1 : 0) + (has(self.hostNetwork) ? 1 : 0) + (has(self.namespaces) ? 1 : 0)"
                   dns:
                     description: The DNS server that all routed classes share.
                     properties:
                       outsideNames:
-                        description: Whether it resolves names outside the cluster for this class; as natOutgoing by default.
+                        description: >-
+                          Whether it resolves names outside the cluster for this class; as natOutgoing by
+                          default.
                         type: boolean
                       replicas:
                         description: The number of its pods; 2 by default. The largest number of any class applies.
@@ -203,9 +224,11 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                     x-kubernetes-validations:
                     - message: has an unknown field; the known fields are outsideNames, replicas
-                      rule: 'size(dyn(self)) == (has(self.outsideNames) ? 1 : 0) + (has(self.replicas) ? 1 : 0)'
+                      rule: "size(dyn(self)) == (has(self.outsideNames) ? 1 : 0) + (has(self.replicas) ? 1 : 0)"
                   externalClients:
-                    description: The CIDRs from which the tenants' NodePorts and LoadBalancer addresses answer. It needs clients.hostNetwork.
+                    description: >-
+                      The CIDRs from which the tenants' NodePorts and LoadBalancer addresses answer.
+                      It needs clients.hostNetwork.
                     items:
                       type: string
                     maxItems: 64
@@ -214,13 +237,17 @@ spec:
                     description: Lets pods open connections to public addresses, with the address of their node.
                     type: boolean
                   privateCIDRs:
-                    description: The private ranges, networks of nodes and connected clusters that natOutgoing reaches too.
+                    description: >-
+                      The private ranges, networks of nodes and connected clusters that natOutgoing
+                      reaches too.
                     items:
                       type: string
                     maxItems: 64
                     type: array
                   sharedServices:
-                    description: The Services of the default network that pods may reach, each as NAMESPACE/NAME, such as default/kubernetes.
+                    description: >-
+                      The Services of the default network that pods may reach, each as
+                      NAMESPACE/NAME, such as default/kubernetes.
                     items:
                       type: string
                     maxItems: 64
@@ -230,8 +257,10 @@ spec:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
-                - message: has an unknown field; the known fields are blockSize, blockedCIDRs, cidrs, clients, dns, externalClients, natOutgoing, privateCIDRs, sharedServices
-                  rule: 'size(dyn(self)) == (has(self.blockSize) ? 1 : 0) + (has(self.blockedCIDRs) ? 1 : 0) + (has(self.cidrs) ? 1 : 0) + (has(self.clients) ? 1 : 0) + (has(self.dns) ? 1 : 0) + (has(self.externalClients) ? 1 : 0) + (has(self.natOutgoing) ? 1 : 0) + (has(self.privateCIDRs) ? 1 : 0) + (has(self.sharedServices) ? 1 : 0)'
+                - message: >-
+                    has an unknown field; the known fields are blockSize, blockedCIDRs, cidrs,
+                    clients, dns, externalClients, natOutgoing, privateCIDRs, sharedServices
+                  rule: "size(dyn(self)) == (has(self.blockSize) ? 1 : 0) + (has(self.blockedCIDRs) ? 1 : 0) + (has(self.cidrs) ? 1 : 0) + (has(self.clients) ? 1 : 0) + (has(self.dns) ? 1 : 0) + (has(self.externalClients) ? 1 : 0) + (has(self.natOutgoing) ? 1 : 0) + (has(self.privateCIDRs) ? 1 : 0) + (has(self.sharedServices) ? 1 : 0)"
               serverSocket:
                 description: The daemon's socket, if the chart's hostPaths.ovsRun is not the default.
                 type: string
@@ -239,28 +268,36 @@ spec:
                 description: Connects each primary network to Services and clients of the default VPC.
                 properties:
                   blockedCIDRs:
-                    description: Destinations that natOutgoing does not reach, even if they are public or in privateCIDRs.
+                    description: >-
+                      Destinations that natOutgoing does not reach, even if they are public or in
+                      privateCIDRs.
                     items:
                       type: string
                     maxItems: 64
                     type: array
                   dns:
-                    description: The DNS server. A Vpc has one if this is set, even to {}. A TenantNetwork has one unless its dns is false.
+                    description: >-
+                      The DNS server. A Vpc has one if this is set, even to {}. A TenantNetwork has
+                      one unless its dns is false.
                     properties:
                       addresses:
-                        description: The nameservers in the pods' resolv.conf; those of the cluster's DNS and its node-local cache by default.
+                        description: >-
+                          The nameservers in the pods' resolv.conf; those of the cluster's DNS and its
+                          node-local cache by default.
                         items:
                           type: string
                         maxItems: 4
                         type: array
                       clusterDomain:
-                        description: 'Not needed: the server detects the cluster''s domain.'
+                        description: "Not needed: the server detects the cluster's domain."
                         type: string
                       image:
-                        description: 'Not needed: the server runs from Weir''s image.'
+                        description: "Not needed: the server runs from Weir's image."
                         type: string
                       outsideNames:
-                        description: Whether it resolves names outside the cluster; by default, if the network has a way out.
+                        description: >-
+                          Whether it resolves names outside the cluster; by default, if the network has a
+                          way out.
                         type: boolean
                       replicas:
                         description: The number of its pods; 2 by default.
@@ -271,19 +308,27 @@ spec:
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                     x-kubernetes-validations:
-                    - message: has an unknown field; the known fields are addresses, clusterDomain, image, outsideNames, replicas
-                      rule: 'size(dyn(self)) == (has(self.addresses) ? 1 : 0) + (has(self.clusterDomain) ? 1 : 0) + (has(self.image) ? 1 : 0) + (has(self.outsideNames) ? 1 : 0) + (has(self.replicas) ? 1 : 0)'
+                    - message: >-
+                        has an unknown field; the known fields are addresses, clusterDomain, image,
+                        outsideNames, replicas
+                      rule: "size(dyn(self)) == (has(self.addresses) ? 1 : 0) + (has(self.clusterDomain) ? 1 : 0) + (has(self.image) ? 1 : 0) + (has(self.outsideNames) ? 1 : 0) + (has(self.replicas) ? 1 : 0)"
                   exportTo:
-                    description: The clients in the default VPC that may reach exported Services; none by default.
+                    description: >-
+                      The clients in the default VPC that may reach exported Services; none by
+                      default.
                     properties:
                       cidrs:
-                        description: Other hosts that have a route to the default VPC, such as a control plane outside the nodes.
+                        description: >-
+                          Other hosts that have a route to the default VPC, such as a control plane
+                          outside the nodes.
                         items:
                           type: string
                         maxItems: 16
                         type: array
                       hostNetwork:
-                        description: All processes on the nodes' own network. That includes the API server when it calls a webhook.
+                        description: >-
+                          All processes on the nodes' own network. That includes the API server when it
+                          calls a webhook.
                         type: boolean
                       namespaces:
                         description: Namespaces, such as those of the Ingress controller and of Prometheus.
@@ -295,12 +340,16 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                     x-kubernetes-validations:
                     - message: has an unknown field; the known fields are cidrs, hostNetwork, namespaces
-                      rule: 'size(dyn(self)) == (has(self.cidrs) ? 1 : 0) + (has(self.hostNetwork) ? 1 : 0) + (has(self.namespaces) ? 1 : 0)'
+                      rule: "size(dyn(self)) == (has(self.cidrs) ? 1 : 0) + (has(self.hostNetwork) ? 1 : 0) + (has(self.namespaces) ? 1 : 0)"
                   natOutgoing:
-                    description: Lets pods open connections to public addresses, with the address of the link's node.
+                    description: >-
+                      Lets pods open connections to public addresses, with the address of the link's
+                      node.
                     type: boolean
                   nodeSelector:
-                    description: The nodes that may carry the link's traffic. The default prefers those without OVN's databases.
+                    description: >-
+                      The nodes that may carry the link's traffic. The default prefers those without
+                      OVN's databases.
                     properties:
                       matchExpressions:
                         items:
@@ -320,7 +369,7 @@ spec:
                           x-kubernetes-preserve-unknown-fields: true
                           x-kubernetes-validations:
                           - message: has an unknown field; the known fields are key, operator, values
-                            rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
+                            rule: "size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)"
                         type: array
                       matchLabels:
                         additionalProperties:
@@ -330,15 +379,19 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                     x-kubernetes-validations:
                     - message: has an unknown field; the known fields are matchExpressions, matchLabels
-                      rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                      rule: "size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)"
                   privateCIDRs:
-                    description: The private ranges, networks of nodes and connected clusters that natOutgoing reaches too.
+                    description: >-
+                      The private ranges, networks of nodes and connected clusters that natOutgoing
+                      reaches too.
                     items:
                       type: string
                     maxItems: 64
                     type: array
                   sharedServices:
-                    description: The Services of the default VPC that pods may reach, each as NAMESPACE/NAME, such as default/kubernetes.
+                    description: >-
+                      The Services of the default VPC that pods may reach, each as NAMESPACE/NAME,
+                      such as default/kubernetes.
                     items:
                       type: string
                     maxItems: 64
@@ -346,42 +399,59 @@ spec:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
-                - message: has an unknown field; the known fields are blockedCIDRs, dns, exportTo, natOutgoing, nodeSelector, privateCIDRs, sharedServices
-                  rule: 'size(dyn(self)) == (has(self.blockedCIDRs) ? 1 : 0) + (has(self.dns) ? 1 : 0) + (has(self.exportTo) ? 1 : 0) + (has(self.natOutgoing) ? 1 : 0) + (has(self.nodeSelector) ? 1 : 0) + (has(self.privateCIDRs) ? 1 : 0) + (has(self.sharedServices) ? 1 : 0)'
+                - message: >-
+                    has an unknown field; the known fields are blockedCIDRs, dns, exportTo,
+                    natOutgoing, nodeSelector, privateCIDRs, sharedServices
+                  rule: "size(dyn(self)) == (has(self.blockedCIDRs) ? 1 : 0) + (has(self.dns) ? 1 : 0) + (has(self.exportTo) ? 1 : 0) + (has(self.natOutgoing) ? 1 : 0) + (has(self.nodeSelector) ? 1 : 0) + (has(self.privateCIDRs) ? 1 : 0) + (has(self.sharedServices) ? 1 : 0)"
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
             - message: allowedCIDRs needs at least one CIDR, unless the class is routed
               rule: has(self.routed) || has(self.allowedCIDRs) && size(self.allowedCIDRs) > 0
-            - message: externalBandwidth does not limit the pods of a routed class; remove it, and limit each pod's rate instead
+            - message: >-
+                externalBandwidth does not limit the pods of a routed class; remove it, and
+                limit each pod's rate instead
               optionalOldSelf: true
-              rule: '!(self.?routed.hasValue() && (self.?externalBandwidth.?ingress.hasValue() || self.?externalBandwidth.?egress.hasValue())) || oldSelf.?routed.hasValue() && (oldSelf.?externalBandwidth.?ingress.hasValue() || oldSelf.?externalBandwidth.?egress.hasValue())'
-            - message: serviceLink has no effect on the pods of a routed class; use the fields of routed instead
+              rule: "!(self.?routed.hasValue() && (self.?externalBandwidth.?ingress.hasValue() || self.?externalBandwidth.?egress.hasValue())) || oldSelf.?routed.hasValue() && (oldSelf.?externalBandwidth.?ingress.hasValue() || oldSelf.?externalBandwidth.?egress.hasValue())"
+            - message: >-
+                serviceLink has no effect on the pods of a routed class; use the fields of
+                routed instead
               optionalOldSelf: true
-              rule: '!(self.?routed.hasValue() && self.?serviceLink.hasValue() && size(self.?allowedCIDRs.orValue([])) == 0) || oldSelf.?routed.hasValue() && oldSelf.?serviceLink.hasValue() && size(oldSelf.?allowedCIDRs.orValue([])) == 0'
-            - message: has an unknown field; the known fields are allowDefaultNetwork, allowedCIDRs, exclusiveCIDRs, externalBandwidth, externalNameDomains, externalSubnet, namespaceSelector, quota, routed, serverSocket, serviceLink
-              rule: 'size(dyn(self)) == (has(self.allowDefaultNetwork) ? 1 : 0) + (has(self.allowedCIDRs) ? 1 : 0) + (has(self.exclusiveCIDRs) ? 1 : 0) + (has(self.externalBandwidth) ? 1 : 0) + (has(self.externalNameDomains) ? 1 : 0) + (has(self.externalSubnet) ? 1 : 0) + (has(self.namespaceSelector) ? 1 : 0) + (has(self.quota) ? 1 : 0) + (has(self.routed) ? 1 : 0) + (has(self.serverSocket) ? 1 : 0) + (has(self.serviceLink) ? 1 : 0)'
+              rule: "!(self.?routed.hasValue() && self.?serviceLink.hasValue() && size(self.?allowedCIDRs.orValue([])) == 0) || oldSelf.?routed.hasValue() && oldSelf.?serviceLink.hasValue() && size(oldSelf.?allowedCIDRs.orValue([])) == 0"
+            - message: >-
+                has an unknown field; the known fields are allowDefaultNetwork, allowedCIDRs,
+                exclusiveCIDRs, externalBandwidth, externalNameDomains, externalSubnet,
+                namespaceSelector, quota, routed, serverSocket, serviceLink
+              rule: "size(dyn(self)) == (has(self.allowDefaultNetwork) ? 1 : 0) + (has(self.allowedCIDRs) ? 1 : 0) + (has(self.exclusiveCIDRs) ? 1 : 0) + (has(self.externalBandwidth) ? 1 : 0) + (has(self.externalNameDomains) ? 1 : 0) + (has(self.externalSubnet) ? 1 : 0) + (has(self.namespaceSelector) ? 1 : 0) + (has(self.quota) ? 1 : 0) + (has(self.routed) ? 1 : 0) + (has(self.serverSocket) ? 1 : 0) + (has(self.serviceLink) ? 1 : 0)"
           status:
+            description: Status of a TenantNetworkClass.
             properties:
               conditions:
-                description: Latest observations of the object's state.
+                description: "Latest observations of the object's state: Ready."
                 items:
+                  description: One observation of an object's state.
                   properties:
                     lastTransitionTime:
+                      description: When the status changed last, in RFC 3339.
                       type: string
                     lastUpdateTime:
+                      description: When any field changed last, in RFC 3339.
                       type: string
                     message:
+                      description: Human-readable message.
                       type: string
                     observedGeneration:
+                      description: Generation of the spec that was observed.
                       format: int64
                       type: integer
                     reason:
+                      description: CamelCase reason.
                       type: string
                     status:
                       description: True, False or Unknown.
                       type: string
                     type:
+                      description: Such as Ready, Validated or Error.
                       type: string
                   type: object
                 type: array

@@ -1,4 +1,4 @@
-# Generated from crds/src/schema by `cargo run -p crds --bin crds-gen`. Don't edit.
+# Generated from crds/src/kinds by `cargo run -p crds --bin crds-gen`. Don't edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -49,6 +49,7 @@ spec:
                   rule: self.matches(r'^\s*([a-z0-9]([-a-z0-9]*[a-z0-9])?)[\s,]*$')
             type: object
           spec:
+            description: Spec of a TenantNetwork.
             properties:
               cidr:
                 description: One CIDR per family, comma separated.
@@ -56,7 +57,8 @@ spec:
                 type: string
                 x-kubernetes-validations:
                 - message: must be one CIDR per family, such as 10.1.0.0/24,fd00:1::/64
-                  rule: self.matches(r'^\s*([0-9a-fA-F.:]+/[0-9]{1,3}(\s*,\s*[0-9a-fA-F.:]+/[0-9]{1,3})?)[\s,]*$')
+                  rule: >-
+                    self.matches(r'^\s*([0-9a-fA-F.:]+/[0-9]{1,3}(\s*,\s*[0-9a-fA-F.:]+/[0-9]{1,3})?)[\s,]*$')
                 - message: This field is immutable.
                   rule: self == oldSelf
               dns:
@@ -82,7 +84,8 @@ spec:
                 type: string
                 x-kubernetes-validations:
                 - message: must be NAMESPACE/NAME in lower case
-                  rule: self.matches(r'^\s*([a-z0-9]([-a-z0-9]*[a-z0-9])?/[a-z0-9]([-a-z0-9]*[a-z0-9])?)[\s,]*$')
+                  rule: >-
+                    self.matches(r'^\s*([a-z0-9]([-a-z0-9]*[a-z0-9])?/[a-z0-9]([-a-z0-9]*[a-z0-9])?)[\s,]*$')
                 - message: This field is immutable.
                   rule: self == oldSelf
               natOutgoing:
@@ -95,7 +98,8 @@ spec:
                   type: string
                   x-kubernetes-validations:
                   - message: must be NAMESPACE/NAME in lower case
-                    rule: self.matches(r'^\s*([a-z0-9]([-a-z0-9]*[a-z0-9])?/[a-z0-9]([-a-z0-9]*[a-z0-9])?)[\s,]*$')
+                    rule: >-
+                      self.matches(r'^\s*([a-z0-9]([-a-z0-9]*[a-z0-9])?/[a-z0-9]([-a-z0-9]*[a-z0-9])?)[\s,]*$')
                 maxItems: 16
                 type: array
                 x-kubernetes-list-type: set
@@ -105,7 +109,7 @@ spec:
                 maxLength: 24
                 type: string
                 x-kubernetes-validations:
-                - message: 'must be one of: Primary, Secondary'
+                - message: "must be one of: Primary, Secondary"
                   rule: self.matches(r'^\s*((?i)Primary|Secondary)[\s,]*$')
                 - message: This field is immutable.
                   rule: self == oldSelf
@@ -127,59 +131,83 @@ spec:
               rule: has(self.cidr) != has(self.join)
             - message: a network cannot change between cidr and join
               rule: has(self.cidr) == has(oldSelf.cidr)
-            - message: with join, only role and exportedServices can be set; the network's owner decides the rest
-              rule: has(self.cidr) || !(has(self.dns) || has(self.external) || has(self.natOutgoing) || has(self.sharedWith) || has(self.peers))
-            - message: has an unknown field; the known fields are cidr, dns, exportedServices, external, join, natOutgoing, peers, role, sharedWith
+            - message: >-
+                with join, only role and exportedServices can be set; the network's owner
+                decides the rest
+              rule: >-
+                has(self.cidr) || !(has(self.dns) || has(self.external) ||
+                has(self.natOutgoing) || has(self.sharedWith) || has(self.peers))
+            - message: >-
+                has an unknown field; the known fields are cidr, dns, exportedServices,
+                external, join, natOutgoing, peers, role, sharedWith
               optionalOldSelf: true
-              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.cidr) ? 1 : 0) + (has(spec.dns) ? 1 : 0) + (has(spec.exportedServices) ? 1 : 0) + (has(spec.external) ? 1 : 0) + (has(spec.join) ? 1 : 0) + (has(spec.natOutgoing) ? 1 : 0) + (has(spec.peers) ? 1 : 0) + (has(spec.role) ? 1 : 0) + (has(spec.sharedWith) ? 1 : 0))).isSorted()'
+              rule: "[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.cidr) ? 1 : 0) + (has(spec.dns) ? 1 : 0) + (has(spec.exportedServices) ? 1 : 0) + (has(spec.external) ? 1 : 0) + (has(spec.join) ? 1 : 0) + (has(spec.natOutgoing) ? 1 : 0) + (has(spec.peers) ? 1 : 0) + (has(spec.role) ? 1 : 0) + (has(spec.sharedWith) ? 1 : 0))).isSorted()"
           status:
+            description: Status of a TenantNetwork.
             properties:
               cidr:
+                description: The CIDRs of the generated Subnet.
                 type: string
               conditions:
-                description: Latest observations of the object's state.
+                description: "Latest observations of the object's state: Ready, Peered, ServicesLinked."
                 items:
+                  description: One observation of an object's state.
                   properties:
                     lastTransitionTime:
+                      description: When the status changed last, in RFC 3339.
                       type: string
                     lastUpdateTime:
+                      description: When any field changed last, in RFC 3339.
                       type: string
                     message:
+                      description: Human-readable message.
                       type: string
                     observedGeneration:
+                      description: Generation of the spec that was observed.
                       format: int64
                       type: integer
                     reason:
+                      description: CamelCase reason.
                       type: string
                     status:
                       description: True, False or Unknown.
                       type: string
                     type:
+                      description: Such as Ready, Validated or Error.
                       type: string
                   type: object
                 type: array
               consents:
+                description: The namespace that each entry of sharedWith, peers and join is bound to.
                 items:
+                  description: The namespace that a TenantNetwork has agreed to connect to.
                   properties:
                     name:
+                      description: An entry of sharedWith or peers, or join.
                       type: string
                     namespaceUID:
+                      description: The UID of the entry's namespace.
                       type: string
                   type: object
                 type: array
               externalIPs:
+                description: The router's addresses on the external network.
                 type: string
               namespaces:
+                description: The namespaces that use it.
                 items:
                   type: string
                 type: array
               peers:
+                description: The networks that it routes to.
                 items:
                   type: string
                 type: array
               subnet:
+                description: The generated Subnet.
                 type: string
               vpc:
+                description: The generated Vpc.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true

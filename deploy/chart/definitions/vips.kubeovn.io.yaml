@@ -1,4 +1,4 @@
-# Generated from crds/src/schema by `cargo run -p crds --bin crds-gen`. Don't edit.
+# Generated from crds/src/kinds by `cargo run -p crds --bin crds-gen`. Don't edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -38,9 +38,10 @@ spec:
       openAPIV3Schema:
         properties:
           spec:
+            description: Spec of a Vip.
             properties:
               attachSubnets:
-                description: 'With switch_lb_vip: further subnets whose pods can use the SwitchLBRules of this address.'
+                description: "With switch_lb_vip: further subnets whose pods can use the SwitchLBRules of this address."
                 items:
                   type: string
                 type: array
@@ -70,44 +71,59 @@ spec:
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
-            - message: has an unknown field; the known fields are attachSubnets, macAddress, namespace, selector, subnet, type, v4ip, v6ip
+            - message: >-
+                has an unknown field; the known fields are attachSubnets, macAddress,
+                namespace, selector, subnet, type, v4ip, v6ip
               optionalOldSelf: true
-              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.attachSubnets) ? 1 : 0) + (has(spec.macAddress) ? 1 : 0) + (has(spec.__namespace__) ? 1 : 0) + (has(spec.selector) ? 1 : 0) + (has(spec.subnet) ? 1 : 0) + (has(spec.type) ? 1 : 0) + (has(spec.v4ip) ? 1 : 0) + (has(spec.v6ip) ? 1 : 0))).isSorted()'
+              rule: "[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.attachSubnets) ? 1 : 0) + (has(spec.macAddress) ? 1 : 0) + (has(spec.__namespace__) ? 1 : 0) + (has(spec.selector) ? 1 : 0) + (has(spec.subnet) ? 1 : 0) + (has(spec.type) ? 1 : 0) + (has(spec.v4ip) ? 1 : 0) + (has(spec.v6ip) ? 1 : 0))).isSorted()"
           status:
+            description: Status of a Vip.
             properties:
               conditions:
                 description: Latest observations of the object's state.
                 items:
+                  description: One observation of an object's state.
                   properties:
                     lastTransitionTime:
+                      description: When the status changed last, in RFC 3339.
                       type: string
                     lastUpdateTime:
+                      description: When any field changed last, in RFC 3339.
                       type: string
                     message:
+                      description: Human-readable message.
                       type: string
                     observedGeneration:
+                      description: Generation of the spec that was observed.
                       format: int64
                       type: integer
                     reason:
+                      description: CamelCase reason.
                       type: string
                     status:
                       description: True, False or Unknown.
                       type: string
                     type:
+                      description: Such as Ready, Validated or Error.
                       type: string
                   type: object
                 type: array
               mac:
+                description: MAC address.
                 type: string
               selector:
+                description: Selector in use.
                 items:
                   type: string
                 type: array
               type:
+                description: The type in effect.
                 type: string
               v4ip:
+                description: IPv4 address.
                 type: string
               v6ip:
+                description: IPv6 address.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true

@@ -1,4 +1,4 @@
-# Generated from crds/src/schema by `cargo run -p crds --bin crds-gen`. Don't edit.
+# Generated from crds/src/kinds by `cargo run -p crds --bin crds-gen`. Don't edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -33,6 +33,7 @@ spec:
       openAPIV3Schema:
         properties:
           spec:
+            description: Spec of a VpcDns.
             properties:
               corefile:
                 default: vpc-dns-corefile
@@ -55,30 +56,39 @@ spec:
             x-kubernetes-validations:
             - message: has an unknown field; the known fields are corefile, replicas, subnet, vpc
               optionalOldSelf: true
-              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.corefile) ? 1 : 0) + (has(spec.replicas) ? 1 : 0) + (has(spec.subnet) ? 1 : 0) + (has(spec.vpc) ? 1 : 0))).isSorted()'
+              rule: "[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.corefile) ? 1 : 0) + (has(spec.replicas) ? 1 : 0) + (has(spec.subnet) ? 1 : 0) + (has(spec.vpc) ? 1 : 0))).isSorted()"
           status:
+            description: Status of a VpcDns.
             properties:
               active:
+                description: It is the one that serves its VPC.
                 type: boolean
               conditions:
                 description: Latest observations of the object's state.
                 items:
+                  description: One observation of an object's state.
                   properties:
                     lastTransitionTime:
+                      description: When the status changed last, in RFC 3339.
                       type: string
                     lastUpdateTime:
+                      description: When any field changed last, in RFC 3339.
                       type: string
                     message:
+                      description: Human-readable message.
                       type: string
                     observedGeneration:
+                      description: Generation of the spec that was observed.
                       format: int64
                       type: integer
                     reason:
+                      description: CamelCase reason.
                       type: string
                     status:
                       description: True, False or Unknown.
                       type: string
                     type:
+                      description: Such as Ready, Validated or Error.
                       type: string
                   type: object
                 type: array

@@ -1,4 +1,4 @@
-# Generated from crds/src/schema by `cargo run -p crds --bin crds-gen`. Don't edit.
+# Generated from crds/src/kinds by `cargo run -p crds --bin crds-gen`. Don't edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -55,6 +55,7 @@ spec:
       openAPIV3Schema:
         properties:
           spec:
+            description: Spec of a VpcEgressGateway.
             properties:
               bandwidth:
                 description: Limits of each replica.
@@ -64,18 +65,22 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: must be a rate such as 100, 100M or 1.5Gi
-                      rule: type(self) == int || self.matches(r'^\s*(([0-9]+|([0-9]+(\.[0-9]+)?|\.[0-9]+)(M|Mi|G|Gi)))[\s,]*$')
+                      rule: >-
+                        type(self) == int ||
+                        self.matches(r'^\s*(([0-9]+|([0-9]+(\.[0-9]+)?|\.[0-9]+)(M|Mi|G|Gi)))[\s,]*$')
                   ingress:
                     description: Mbit/s, or a quantity in bit/s with M, Mi, G or Gi.
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: must be a rate such as 100, 100M or 1.5Gi
-                      rule: type(self) == int || self.matches(r'^\s*(([0-9]+|([0-9]+(\.[0-9]+)?|\.[0-9]+)(M|Mi|G|Gi)))[\s,]*$')
+                      rule: >-
+                        type(self) == int ||
+                        self.matches(r'^\s*(([0-9]+|([0-9]+(\.[0-9]+)?|\.[0-9]+)(M|Mi|G|Gi)))[\s,]*$')
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: has an unknown field; the known fields are egress, ingress
-                  rule: 'size(dyn(self)) == (has(self.egress) ? 1 : 0) + (has(self.ingress) ? 1 : 0)'
+                  rule: "size(dyn(self)) == (has(self.egress) ? 1 : 0) + (has(self.ingress) ? 1 : 0)"
               bfd:
                 description: BFD between the replicas, so that one takes over without the controller.
                 properties:
@@ -108,7 +113,7 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: has an unknown field; the known fields are enabled, minRX, minTX, multiplier
-                  rule: 'size(dyn(self)) == (has(self.enabled) ? 1 : 0) + (has(self.minRX) ? 1 : 0) + (has(self.minTX) ? 1 : 0) + (has(self.multiplier) ? 1 : 0)'
+                  rule: "size(dyn(self)) == (has(self.enabled) ? 1 : 0) + (has(self.minRX) ? 1 : 0) + (has(self.minTX) ? 1 : 0) + (has(self.multiplier) ? 1 : 0)"
               bgpConf:
                 description: BgpConf whose neighbors it exchanges routes with.
                 type: string
@@ -125,13 +130,15 @@ spec:
                 type: array
                 x-kubernetes-list-type: set
               externalNetworkMode:
-                description: With PrimaryCNI, IPv4 traffic leaves through the pod network of another plugin instead of externalSubnet.
+                description: >-
+                  With PrimaryCNI, IPv4 traffic leaves through the pod network of another plugin
+                  instead of externalSubnet.
                 type: string
               externalSubnet:
                 description: Subnet on the external network.
                 type: string
               image:
-                description: 'Ignored: the pods run Weir''s image.'
+                description: "Ignored: the pods run Weir's image."
                 type: string
               internalIPPool:
                 description: IPPool, instead of internalIPs.
@@ -148,8 +155,10 @@ spec:
               nodeSelector:
                 description: Nodes that may run the pods, by matchLabels, matchExpressions or matchFields.
                 items:
+                  description: Nodes by label and field.
                   properties:
                     matchExpressions:
+                      description: Label expressions.
                       items:
                         properties:
                           key:
@@ -167,9 +176,10 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                         x-kubernetes-validations:
                         - message: has an unknown field; the known fields are key, operator, values
-                          rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
+                          rule: "size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)"
                       type: array
                     matchFields:
+                      description: Field expressions.
                       items:
                         properties:
                           key:
@@ -187,17 +197,20 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                         x-kubernetes-validations:
                         - message: has an unknown field; the known fields are key, operator, values
-                          rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
+                          rule: "size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)"
                       type: array
                     matchLabels:
                       additionalProperties:
                         type: string
+                      description: Labels.
                       type: object
                   type: object
                   x-kubernetes-preserve-unknown-fields: true
                   x-kubernetes-validations:
-                  - message: has an unknown field; the known fields are matchExpressions, matchFields, matchLabels
-                    rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchFields) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                  - message: >-
+                      has an unknown field; the known fields are matchExpressions, matchFields,
+                      matchLabels
+                    rule: "size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchFields) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)"
                 maxItems: 32768
                 type: array
               observability:
@@ -237,12 +250,12 @@ spec:
                             x-kubernetes-preserve-unknown-fields: true
                             x-kubernetes-validations:
                             - message: has an unknown field; the known fields are burst, recordsPerSecond
-                              rule: 'size(dyn(self)) == (has(self.burst) ? 1 : 0) + (has(self.recordsPerSecond) ? 1 : 0)'
+                              rule: "size(dyn(self)) == (has(self.burst) ? 1 : 0) + (has(self.recordsPerSecond) ? 1 : 0)"
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                         x-kubernetes-validations:
                         - message: has an unknown field; the known fields are enabled, events, filters, rateLimit
-                          rule: 'size(dyn(self)) == (has(self.enabled) ? 1 : 0) + (has(dyn(self).events) ? 1 : 0) + (has(dyn(self).filters) ? 1 : 0) + (has(self.rateLimit) ? 1 : 0)'
+                          rule: "size(dyn(self)) == (has(self.enabled) ? 1 : 0) + (has(dyn(self).events) ? 1 : 0) + (has(dyn(self).filters) ? 1 : 0) + (has(self.rateLimit) ? 1 : 0)"
                       metrics:
                         description: Their counters.
                         properties:
@@ -253,12 +266,12 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                         x-kubernetes-validations:
                         - message: has an unknown field; the known fields are enabled
-                          rule: 'size(dyn(self)) == (has(self.enabled) ? 1 : 0)'
+                          rule: "size(dyn(self)) == (has(self.enabled) ? 1 : 0)"
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                     x-kubernetes-validations:
                     - message: has an unknown field; the known fields are log, metrics
-                      rule: 'size(dyn(self)) == (has(self.log) ? 1 : 0) + (has(self.metrics) ? 1 : 0)'
+                      rule: "size(dyn(self)) == (has(self.log) ? 1 : 0) + (has(self.metrics) ? 1 : 0)"
                   interfaceMetrics:
                     description: The counters of the pods' interfaces.
                     properties:
@@ -269,13 +282,13 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                     x-kubernetes-validations:
                     - message: has an unknown field; the known fields are enabled
-                      rule: 'size(dyn(self)) == (has(self.enabled) ? 1 : 0)'
+                      rule: "size(dyn(self)) == (has(self.enabled) ? 1 : 0)"
                   resources:
                     description: As in a container.
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   serviceMonitor:
-                    description: 'Ignored: the chart''s PodMonitor covers all egress gateways.'
+                    description: "Ignored: the chart's PodMonitor covers all egress gateways."
                     properties:
                       annotations:
                         additionalProperties:
@@ -291,23 +304,26 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                     x-kubernetes-validations:
                     - message: has an unknown field; the known fields are annotations, labels
-                      rule: 'size(dyn(self)) == (has(self.annotations) ? 1 : 0) + (has(self.labels) ? 1 : 0)'
+                      rule: "size(dyn(self)) == (has(self.annotations) ? 1 : 0) + (has(self.labels) ? 1 : 0)"
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
-                - message: has an unknown field; the known fields are conntrack, interfaceMetrics, resources, serviceMonitor
-                  rule: 'size(dyn(self)) == (has(self.conntrack) ? 1 : 0) + (has(self.interfaceMetrics) ? 1 : 0) + (has(self.resources) ? 1 : 0) + (has(self.serviceMonitor) ? 1 : 0)'
+                - message: >-
+                    has an unknown field; the known fields are conntrack, interfaceMetrics,
+                    resources, serviceMonitor
+                  rule: "size(dyn(self)) == (has(self.conntrack) ? 1 : 0) + (has(self.interfaceMetrics) ? 1 : 0) + (has(self.resources) ? 1 : 0) + (has(self.serviceMonitor) ? 1 : 0)"
               podAntiAffinity:
                 default: Required
                 description: Whether different nodes for the replicas are Required or Preferred.
                 maxLength: 24
                 type: string
                 x-kubernetes-validations:
-                - message: 'must be one of: Required, Preferred'
+                - message: "must be one of: Required, Preferred"
                   rule: self.matches(r'^\s*((?i)Required|Preferred)[\s,]*$')
               policies:
                 description: Sources whose traffic takes the gateway.
                 items:
+                  description: Sources by address.
                   properties:
                     ipBlocks:
                       description: Source addresses and CIDRs.
@@ -331,7 +347,7 @@ spec:
                   - message: A policy needs ipBlocks or subnets.
                     rule: size(self.ipBlocks) != 0 || size(self.subnets) != 0
                   - message: has an unknown field; the known fields are ipBlocks, snat, subnets
-                    rule: 'size(dyn(self)) == (has(self.ipBlocks) ? 1 : 0) + (has(self.snat) ? 1 : 0) + (has(self.subnets) ? 1 : 0)'
+                    rule: "size(dyn(self)) == (has(self.ipBlocks) ? 1 : 0) + (has(self.snat) ? 1 : 0) + (has(self.subnets) ? 1 : 0)"
                 maxItems: 32768
                 type: array
               prefix:
@@ -340,7 +356,8 @@ spec:
                 type: string
                 x-kubernetes-validations:
                 - message: must consist of lower-case letters, digits, dashes and dots
-                  rule: self.matches(r'^\s*(([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*[-\.]?)?)[\s,]*$')
+                  rule: >-
+                    self.matches(r'^\s*(([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*[-\.]?)?)[\s,]*$')
                 - message: This field is immutable.
                   rule: self == oldSelf
               replicas:
@@ -357,6 +374,7 @@ spec:
               selectors:
                 description: Pods whose traffic takes the gateway.
                 items:
+                  description: Pods by label.
                   properties:
                     namespaceSelector:
                       description: Namespaces; all by default.
@@ -379,7 +397,7 @@ spec:
                             x-kubernetes-preserve-unknown-fields: true
                             x-kubernetes-validations:
                             - message: has an unknown field; the known fields are key, operator, values
-                              rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
+                              rule: "size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)"
                           type: array
                         matchLabels:
                           additionalProperties:
@@ -391,7 +409,7 @@ spec:
                       - message: A namespaceSelector needs matchLabels or matchExpressions.
                         rule: size(self.matchLabels) != 0 || size(self.matchExpressions) != 0
                       - message: has an unknown field; the known fields are matchExpressions, matchLabels
-                        rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                        rule: "size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)"
                     podSelector:
                       description: Pods in them.
                       properties:
@@ -413,7 +431,7 @@ spec:
                             x-kubernetes-preserve-unknown-fields: true
                             x-kubernetes-validations:
                             - message: has an unknown field; the known fields are key, operator, values
-                              rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)'
+                              rule: "size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.values) ? 1 : 0)"
                           type: array
                         matchLabels:
                           additionalProperties:
@@ -425,12 +443,12 @@ spec:
                       - message: A podSelector needs matchLabels or matchExpressions.
                         rule: size(self.matchLabels) != 0 || size(self.matchExpressions) != 0
                       - message: has an unknown field; the known fields are matchExpressions, matchLabels
-                        rule: 'size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)'
+                        rule: "size(dyn(self)) == (has(self.matchExpressions) ? 1 : 0) + (has(self.matchLabels) ? 1 : 0)"
                   type: object
                   x-kubernetes-preserve-unknown-fields: true
                   x-kubernetes-validations:
                   - message: has an unknown field; the known fields are namespaceSelector, podSelector
-                    rule: 'size(dyn(self)) == (has(self.namespaceSelector) ? 1 : 0) + (has(self.podSelector) ? 1 : 0)'
+                    rule: "size(dyn(self)) == (has(self.namespaceSelector) ? 1 : 0) + (has(self.podSelector) ? 1 : 0)"
                 maxItems: 32768
                 type: array
               tolerations:
@@ -451,17 +469,21 @@ spec:
                   type: object
                   x-kubernetes-preserve-unknown-fields: true
                   x-kubernetes-validations:
-                  - message: has an unknown field; the known fields are effect, key, operator, tolerationSeconds, value
-                    rule: 'size(dyn(self)) == (has(self.effect) ? 1 : 0) + (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.tolerationSeconds) ? 1 : 0) + (has(self.value) ? 1 : 0)'
+                  - message: >-
+                      has an unknown field; the known fields are effect, key, operator,
+                      tolerationSeconds, value
+                    rule: "size(dyn(self)) == (has(self.effect) ? 1 : 0) + (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.tolerationSeconds) ? 1 : 0) + (has(self.value) ? 1 : 0)"
                 maxItems: 32768
                 type: array
               trafficPolicy:
                 default: Cluster
-                description: Cluster or Local. Local prefers a replica on the client's node, in the default VPC.
+                description: >-
+                  Cluster or Local. Local prefers a replica on the client's node, in the default
+                  VPC.
                 maxLength: 24
                 type: string
                 x-kubernetes-validations:
-                - message: 'must be one of: Cluster, Local'
+                - message: "must be one of: Cluster, Local"
                   rule: self.matches(r'^\s*((?i)Cluster|Local)[\s,]*$')
               vpc:
                 description: VPC that it serves; the default VPC by default.
@@ -472,50 +494,66 @@ spec:
             - message: A gateway needs externalSubnet, or externalNetworkMode PrimaryCNI.
               rule: has(self.externalSubnet) || has(self.externalNetworkMode)
             - message: internalIPs needs at least as many entries as there are replicas.
-              rule: '!has(self.internalIPs) || size(self.internalIPs) == 0 || size(self.internalIPs) >= self.replicas'
+              rule: "!has(self.internalIPs) || size(self.internalIPs) == 0 || size(self.internalIPs) >= self.replicas"
             - message: externalIPs needs at least as many entries as there are replicas.
-              rule: '!has(self.externalIPs) || size(self.externalIPs) == 0 || size(self.externalIPs) >= self.replicas'
+              rule: "!has(self.externalIPs) || size(self.externalIPs) == 0 || size(self.externalIPs) >= self.replicas"
             - message: A gateway needs at least one policy or selector.
               rule: size(self.policies) != 0 || size(self.selectors) != 0
-            - message: has an unknown field; the known fields are bandwidth, bfd, bgpConf, evpnConf, externalIPPool, externalIPs, externalNetworkMode, externalSubnet, image, internalIPPool, internalIPs, internalSubnet, nodeSelector, observability, podAntiAffinity, policies, prefix, replicas, resources, selectors, tolerations, trafficPolicy, vpc
+            - message: >-
+                has an unknown field; the known fields are bandwidth, bfd, bgpConf, evpnConf,
+                externalIPPool, externalIPs, externalNetworkMode, externalSubnet, image,
+                internalIPPool, internalIPs, internalSubnet, nodeSelector, observability, podAntiAffinity,
+                policies, prefix, replicas, resources, selectors, tolerations, trafficPolicy, vpc
               optionalOldSelf: true
-              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.bandwidth) ? 1 : 0) + (has(spec.bfd) ? 1 : 0) + (has(spec.bgpConf) ? 1 : 0) + (has(spec.evpnConf) ? 1 : 0) + (has(spec.externalIPPool) ? 1 : 0) + (has(spec.externalIPs) ? 1 : 0) + (has(spec.externalNetworkMode) ? 1 : 0) + (has(spec.externalSubnet) ? 1 : 0) + (has(spec.image) ? 1 : 0) + (has(spec.internalIPPool) ? 1 : 0) + (has(spec.internalIPs) ? 1 : 0) + (has(spec.internalSubnet) ? 1 : 0) + (has(spec.nodeSelector) ? 1 : 0) + (has(spec.observability) ? 1 : 0) + (has(spec.podAntiAffinity) ? 1 : 0) + (has(spec.policies) ? 1 : 0) + (has(spec.prefix) ? 1 : 0) + (has(spec.replicas) ? 1 : 0) + (has(spec.resources) ? 1 : 0) + (has(spec.selectors) ? 1 : 0) + (has(spec.tolerations) ? 1 : 0) + (has(spec.trafficPolicy) ? 1 : 0) + (has(spec.vpc) ? 1 : 0))).isSorted()'
+              rule: "[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.bandwidth) ? 1 : 0) + (has(spec.bfd) ? 1 : 0) + (has(spec.bgpConf) ? 1 : 0) + (has(spec.evpnConf) ? 1 : 0) + (has(spec.externalIPPool) ? 1 : 0) + (has(spec.externalIPs) ? 1 : 0) + (has(spec.externalNetworkMode) ? 1 : 0) + (has(spec.externalSubnet) ? 1 : 0) + (has(spec.image) ? 1 : 0) + (has(spec.internalIPPool) ? 1 : 0) + (has(spec.internalIPs) ? 1 : 0) + (has(spec.internalSubnet) ? 1 : 0) + (has(spec.nodeSelector) ? 1 : 0) + (has(spec.observability) ? 1 : 0) + (has(spec.podAntiAffinity) ? 1 : 0) + (has(spec.policies) ? 1 : 0) + (has(spec.prefix) ? 1 : 0) + (has(spec.replicas) ? 1 : 0) + (has(spec.resources) ? 1 : 0) + (has(spec.selectors) ? 1 : 0) + (has(spec.tolerations) ? 1 : 0) + (has(spec.trafficPolicy) ? 1 : 0) + (has(spec.vpc) ? 1 : 0))).isSorted()"
           status:
+            description: Status of a VpcEgressGateway.
             properties:
               conditions:
                 description: Latest observations of the object's state.
                 items:
+                  description: One observation of an object's state.
                   properties:
                     lastTransitionTime:
+                      description: When the status changed last, in RFC 3339.
                       type: string
                     lastUpdateTime:
+                      description: When any field changed last, in RFC 3339.
                       type: string
                     message:
+                      description: Human-readable message.
                       type: string
                     observedGeneration:
+                      description: Generation of the spec that was observed.
                       format: int64
                       type: integer
                     reason:
+                      description: CamelCase reason.
                       type: string
                     status:
                       description: True, False or Unknown.
                       type: string
                     type:
+                      description: Such as Ready, Validated or Error.
                       type: string
                   type: object
                 type: array
               externalIPs:
+                description: Outer addresses.
                 items:
                   type: string
                 type: array
               internalIPs:
+                description: Inner addresses.
                 items:
                   type: string
                 type: array
               labelSelector:
+                description: Selector of the pods, for the scale subresource.
                 type: string
               phase:
                 default: Pending
+                description: Pending, Processing or Completed.
                 enum:
                 - Pending
                 - Processing
@@ -523,19 +561,26 @@ spec:
                 type: string
               ready:
                 default: false
+                description: Ready.
                 type: boolean
               replicas:
+                description: Pods.
                 format: int32
                 type: integer
               workload:
+                description: The workload.
                 properties:
                   apiVersion:
+                    description: For instance apps/v1.
                     type: string
                   kind:
+                    description: For instance Deployment.
                     type: string
                   name:
+                    description: Name of the workload.
                     type: string
                   nodes:
+                    description: Nodes its pods run on.
                     items:
                       type: string
                     type: array

@@ -1,4 +1,4 @@
-# Generated from crds/src/schema by `cargo run -p crds --bin crds-gen`. Don't edit.
+# Generated from crds/src/kinds by `cargo run -p crds --bin crds-gen`. Don't edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -45,6 +45,7 @@ spec:
       openAPIV3Schema:
         properties:
           spec:
+            description: Spec of a VpcNatGateway.
             properties:
               affinity:
                 description: As in a pod's spec.
@@ -87,9 +88,11 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: has an unknown field; the known fields are enabled, minRX, minTX, multiplier
-                  rule: 'size(dyn(self)) == (has(self.enabled) ? 1 : 0) + (has(self.minRX) ? 1 : 0) + (has(self.minTX) ? 1 : 0) + (has(self.multiplier) ? 1 : 0)'
+                  rule: "size(dyn(self)) == (has(self.enabled) ? 1 : 0) + (has(self.minRX) ? 1 : 0) + (has(self.minTX) ? 1 : 0) + (has(self.multiplier) ? 1 : 0)"
               bgpPasswordSecretRef:
-                description: The Secret with the TCP MD5 password. It takes precedence over bgpSpeaker.password.
+                description: >-
+                  The Secret with the TCP MD5 password. It takes precedence over
+                  bgpSpeaker.password.
                 properties:
                   key:
                     description: The key in the Secret; password by default.
@@ -103,7 +106,7 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: has an unknown field; the known fields are key, name
-                  rule: 'size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.name) ? 1 : 0)'
+                  rule: "size(dyn(self)) == (has(self.key) ? 1 : 0) + (has(self.name) ? 1 : 0)"
               bgpSpeaker:
                 description: Announces its annotated EIPs.
                 properties:
@@ -141,8 +144,10 @@ spec:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
-                - message: has an unknown field; the known fields are asn, enableGracefulRestart, enabled, extraArgs, holdTime, neighbors, password, remoteAsn, routerId
-                  rule: 'size(dyn(self)) == (has(self.asn) ? 1 : 0) + (has(self.enableGracefulRestart) ? 1 : 0) + (has(self.enabled) ? 1 : 0) + (has(self.extraArgs) ? 1 : 0) + (has(self.holdTime) ? 1 : 0) + (has(self.neighbors) ? 1 : 0) + (has(self.password) ? 1 : 0) + (has(self.remoteAsn) ? 1 : 0) + (has(self.routerId) ? 1 : 0)'
+                - message: >-
+                    has an unknown field; the known fields are asn, enableGracefulRestart, enabled,
+                    extraArgs, holdTime, neighbors, password, remoteAsn, routerId
+                  rule: "size(dyn(self)) == (has(self.asn) ? 1 : 0) + (has(self.enableGracefulRestart) ? 1 : 0) + (has(self.enabled) ? 1 : 0) + (has(self.extraArgs) ? 1 : 0) + (has(self.holdTime) ? 1 : 0) + (has(self.neighbors) ? 1 : 0) + (has(self.password) ? 1 : 0) + (has(self.remoteAsn) ? 1 : 0) + (has(self.routerId) ? 1 : 0)"
               externalSubnets:
                 description: Subnets on external networks, at most 8. The first has the default route.
                 items:
@@ -177,7 +182,9 @@ spec:
                 minimum: 1
                 type: integer
               routeFilters:
-                description: Limits the routes that bgpSpeaker learns and announces. By default it learns none.
+                description: >-
+                  Limits the routes that bgpSpeaker learns and announces. By default it learns
+                  none.
                 properties:
                   export:
                     description: Only prefixes within these CIDRs are announced. An empty list lets none pass.
@@ -195,10 +202,11 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: has an unknown field; the known fields are export, import
-                  rule: 'size(dyn(self)) == (has(self.export) ? 1 : 0) + (has(self.__import__) ? 1 : 0)'
+                  rule: "size(dyn(self)) == (has(self.export) ? 1 : 0) + (has(self.__import__) ? 1 : 0)"
               routes:
                 description: Routes within its pods.
                 items:
+                  description: A route inside the gateway pod.
                   properties:
                     cidr:
                       description: Destination.
@@ -210,7 +218,7 @@ spec:
                   x-kubernetes-preserve-unknown-fields: true
                   x-kubernetes-validations:
                   - message: has an unknown field; the known fields are cidr, nextHopIP
-                    rule: 'size(dyn(self)) == (has(self.cidr) ? 1 : 0) + (has(self.nextHopIP) ? 1 : 0)'
+                    rule: "size(dyn(self)) == (has(self.cidr) ? 1 : 0) + (has(self.nextHopIP) ? 1 : 0)"
                 maxItems: 32768
                 type: array
               selector:
@@ -239,8 +247,10 @@ spec:
                   type: object
                   x-kubernetes-preserve-unknown-fields: true
                   x-kubernetes-validations:
-                  - message: has an unknown field; the known fields are effect, key, operator, tolerationSeconds, value
-                    rule: 'size(dyn(self)) == (has(self.effect) ? 1 : 0) + (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.tolerationSeconds) ? 1 : 0) + (has(self.value) ? 1 : 0)'
+                  - message: >-
+                      has an unknown field; the known fields are effect, key, operator,
+                      tolerationSeconds, value
+                    rule: "size(dyn(self)) == (has(self.effect) ? 1 : 0) + (has(self.key) ? 1 : 0) + (has(self.operator) ? 1 : 0) + (has(self.tolerationSeconds) ? 1 : 0) + (has(self.value) ? 1 : 0)"
                 maxItems: 32768
                 type: array
               vpc:
@@ -249,62 +259,84 @@ spec:
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
-            - message: has an unknown field; the known fields are affinity, annotations, bfd, bgpPasswordSecretRef, bgpSpeaker, externalSubnets, internalCIDRs, internalSubnets, lanIp, namespace, noDefaultEIP, qosPolicy, replicas, routeFilters, routes, selector, subnet, tolerations, vpc
+            - message: >-
+                has an unknown field; the known fields are affinity, annotations, bfd,
+                bgpPasswordSecretRef, bgpSpeaker, externalSubnets, internalCIDRs, internalSubnets, lanIp,
+                namespace, noDefaultEIP, qosPolicy, replicas, routeFilters, routes, selector,
+                subnet, tolerations, vpc
               optionalOldSelf: true
-              rule: '[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.affinity) ? 1 : 0) + (has(spec.annotations) ? 1 : 0) + (has(spec.bfd) ? 1 : 0) + (has(spec.bgpPasswordSecretRef) ? 1 : 0) + (has(spec.bgpSpeaker) ? 1 : 0) + (has(spec.externalSubnets) ? 1 : 0) + (has(spec.internalCIDRs) ? 1 : 0) + (has(spec.internalSubnets) ? 1 : 0) + (has(spec.lanIp) ? 1 : 0) + (has(spec.__namespace__) ? 1 : 0) + (has(spec.noDefaultEIP) ? 1 : 0) + (has(spec.qosPolicy) ? 1 : 0) + (has(spec.replicas) ? 1 : 0) + (has(spec.routeFilters) ? 1 : 0) + (has(spec.routes) ? 1 : 0) + (has(spec.selector) ? 1 : 0) + (has(spec.subnet) ? 1 : 0) + (has(spec.tolerations) ? 1 : 0) + (has(spec.vpc) ? 1 : 0))).isSorted()'
+              rule: "[dyn(self), dyn(dyn(oldSelf).orValue({}))].map(spec, size(spec) - ((has(spec.affinity) ? 1 : 0) + (has(spec.annotations) ? 1 : 0) + (has(spec.bfd) ? 1 : 0) + (has(spec.bgpPasswordSecretRef) ? 1 : 0) + (has(spec.bgpSpeaker) ? 1 : 0) + (has(spec.externalSubnets) ? 1 : 0) + (has(spec.internalCIDRs) ? 1 : 0) + (has(spec.internalSubnets) ? 1 : 0) + (has(spec.lanIp) ? 1 : 0) + (has(spec.__namespace__) ? 1 : 0) + (has(spec.noDefaultEIP) ? 1 : 0) + (has(spec.qosPolicy) ? 1 : 0) + (has(spec.replicas) ? 1 : 0) + (has(spec.routeFilters) ? 1 : 0) + (has(spec.routes) ? 1 : 0) + (has(spec.selector) ? 1 : 0) + (has(spec.subnet) ? 1 : 0) + (has(spec.tolerations) ? 1 : 0) + (has(spec.vpc) ? 1 : 0))).isSorted()"
           status:
+            description: Status of a VpcNatGateway.
             properties:
               affinity:
+                description: As in spec.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               conditions:
                 description: Latest observations of the object's state.
                 items:
+                  description: One observation of an object's state.
                   properties:
                     lastTransitionTime:
+                      description: When the status changed last, in RFC 3339.
                       type: string
                     lastUpdateTime:
+                      description: When any field changed last, in RFC 3339.
                       type: string
                     message:
+                      description: Human-readable message.
                       type: string
                     observedGeneration:
+                      description: Generation of the spec that was observed.
                       format: int64
                       type: integer
                     reason:
+                      description: CamelCase reason.
                       type: string
                     status:
                       description: True, False or Unknown.
                       type: string
                     type:
+                      description: Such as Ready, Validated or Error.
                       type: string
                   type: object
                 type: array
               externalSubnets:
+                description: As in spec.
                 items:
                   type: string
                 type: array
               internalCIDRs:
+                description: As in spec.
                 items:
                   type: string
                 type: array
               internalSubnets:
+                description: As in spec.
                 items:
                   type: string
                 type: array
               lanIp:
+                description: Inner address(es).
                 type: string
               qosPolicy:
+                description: As in spec.
                 type: string
               ready:
+                description: Pods are ready.
                 type: boolean
               replicas:
+                description: Gateway pods.
                 format: int32
                 type: integer
               selector:
+                description: As in spec.
                 items:
                   type: string
                 type: array
               tolerations:
+                description: As in spec.
                 items:
                   properties:
                     effect:
@@ -321,14 +353,19 @@ spec:
                   type: object
                 type: array
               workload:
+                description: The workload.
                 properties:
                   apiVersion:
+                    description: For instance apps/v1.
                     type: string
                   kind:
+                    description: For instance Deployment.
                     type: string
                   name:
+                    description: Name of the workload.
                     type: string
                   nodes:
+                    description: Nodes its pods run on.
                     items:
                       type: string
                     type: array

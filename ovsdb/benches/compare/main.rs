@@ -5,7 +5,7 @@
 //! with the package `ovs`. `WEIR_BENCH_PORTS` (30000,150000) are the database sizes,
 //! `WEIR_BENCH_ONLY` picks sections: load, single, batch, resume, churn. Results go to
 //! standard output as Markdown tables.
-#![allow(missing_docs, unreachable_pub, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+#![allow(unreachable_pub, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 #![allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
 
 mod nbctl;

@@ -2,8 +2,8 @@
 
 use std::fmt::Debug;
 
-use super::{AtomType, BaseType, ColumnType, UNLIMITED};
-use crate::value::{Atom, Value};
+use super::{AtomType, BaseType};
+use crate::value::Atom;
 
 impl BaseType {
     /// Checks an atom against type and constraints; the error names the value and
@@ -28,7 +28,7 @@ impl BaseType {
     }
 
     /// Checks only that the atom has the type, and is something that servers take.
-    pub fn check_type(&self, atom: &Atom) -> Result<(), String> {
+    fn check_type(&self, atom: &Atom) -> Result<(), String> {
         match (self.atom, atom) {
             // Servers refuse the whole message.
             (AtomType::String, Atom::String(s)) if s.contains('\0') => {
@@ -53,50 +53,6 @@ fn within<T: PartialOrd + Debug>(value: T, min: Option<T>, max: Option<T>) -> Re
         (true, Some(min), None) => Err(format!("{value:?} is less than {min:?}")),
         (true, None, Some(max)) => Err(format!("{value:?} is more than {max:?}")),
         (true, None, None) => Ok(()),
-    }
-}
-
-impl ColumnType {
-    /// Checks a value against shape, number of elements, types and constraints.
-    pub fn check(&self, value: &Value) -> Result<(), String> {
-        let shaped = self.check_shape(value)?;
-        let count = match &shaped {
-            Value::Atom(_) => 1,
-            Value::Set(set) => set.len(),
-            Value::Map(map) => map.len(),
-        };
-        if count < self.min || count > self.max {
-            let most = if self.max == UNLIMITED { "any number".to_owned() } else { self.max.to_string() };
-            return Err(format!("{count} elements, allowed are {} to {most}", self.min));
-        }
-        self.atoms(&shaped, BaseType::check)
-    }
-
-    /// Checks shape and types alone: what operands of conditions and removals are
-    /// held to. Returns the value in the column's shape.
-    pub(crate) fn check_shape(&self, value: &Value) -> Result<Value, String> {
-        let what = match (self.is_scalar(), self.is_map()) {
-            (_, true) => "a map",
-            (true, _) => "one value",
-            _ => "a set",
-        };
-        let shaped = value.clone().shaped(self).ok_or_else(|| format!("{value:?} is not {what}"))?;
-        self.atoms(&shaped, BaseType::check_type)?;
-        Ok(shaped)
-    }
-
-    fn atoms(
-        &self,
-        shaped: &Value,
-        check: impl Fn(&BaseType, &Atom) -> Result<(), String>,
-    ) -> Result<(), String> {
-        match (shaped, &self.value) {
-            (Value::Map(map), Some(value)) => map.iter().try_for_each(|(k, v)| {
-                check(&self.key, k).map_err(|problem| format!("key {problem}"))?;
-                check(value, v).map_err(|problem| format!("value of key {k:?}: {problem}"))
-            }),
-            _ => shaped.atoms().try_for_each(|atom| check(&self.key, atom)),
-        }
     }
 }
 
@@ -130,22 +86,5 @@ mod tests {
     ) {
         assert_eq!(base.check(&bad).unwrap_err(), problem);
         assert_eq!(base.check(&good), Ok(()));
-    }
-
-    #[test]
-    fn numbers_of_elements_and_shapes() {
-        let string = || BaseType::plain(AtomType::String);
-        let pair = ColumnType { key: string(), value: None, min: 1, max: 2 };
-        assert_eq!(pair.check(&Value::empty_set()).unwrap_err(), "0 elements, allowed are 1 to 2");
-        assert_eq!(
-            pair.check(&Value::strings(["a", "b", "c"])).unwrap_err(),
-            "3 elements, allowed are 1 to 2"
-        );
-        assert_eq!(pair.check(&"a".into()), Ok(()));
-        let map = ColumnType::map(string(), BaseType::plain(AtomType::Integer));
-        assert_eq!(map.check(&"a".into()).unwrap_err(), "\"a\" is not a map");
-        let bad = Value::string_map([("k", "v")]);
-        assert_eq!(map.check(&bad).unwrap_err(), "value of key \"k\": \"v\" is not of type integer");
-        assert_eq!(ColumnType::scalar(string()).check(&bad).unwrap_err(), "{\"k\": \"v\"} is not one value");
     }
 }

@@ -18,7 +18,7 @@ use super::command::Command;
 use super::parked::Parked;
 use super::protocol::{Content, Failure, Protocol};
 use super::queue::Producer;
-use super::{Event, Options, SessionState};
+use super::{Options, SessionState};
 use crate::endpoint::{Endpoint, Stream};
 use crate::framer::Framer;
 use crate::tls::{self, Credentials};
@@ -58,7 +58,7 @@ enum End {
 /// What came of work done while there is no connection.
 enum Meanwhile<T> {
     Done(T),
-    /// The list of endpoints changed, or a new connection was asked for.
+    /// The list of endpoints changed.
     Changed,
     SessionDropped,
 }
@@ -70,7 +70,7 @@ impl Driver {
         events: Producer,
         state: watch::Sender<SessionState>,
     ) -> Self {
-        let content = Content::new(&options);
+        let content = Content::default();
         let credentials = options.tls.clone().map(Credentials::new);
         let endpoints = distinct(options.endpoints.clone());
         Self { options, endpoints, commands, events, state, content, parked: Parked::default(), credentials }
@@ -113,7 +113,6 @@ impl Driver {
             self.state.send_modify(|s| {
                 s.endpoint = None;
                 s.synced = false;
-                s.locks.clear();
                 s.last_error = Some(format!("{endpoint}: {reason}"));
             });
             last = Some(endpoint);
@@ -170,9 +169,6 @@ impl Driver {
     async fn talk(&mut self, endpoint: &Endpoint, stream: Box<dyn Stream>) -> End {
         let Self { options, endpoints, commands, events, state, content, parked, credentials } = self;
         let mut protocol = Protocol::new(options, endpoint.clone(), content, events, Instant::now());
-        for call in parked.take_calls() {
-            protocol.ask(Instant::now(), call);
-        }
         let (mut reader, mut writer) = tokio::io::split(stream);
         let mut framer = Framer::new(MAX_MESSAGE);
         let mut shown = Shown::default();
@@ -244,9 +240,7 @@ impl Driver {
             End::SessionDropped => "the session ended",
             End::Failed { reason, .. } | End::Left { reason } => reason,
         };
-        for call in protocol.close(reason) {
-            parked.call(call);
-        }
+        protocol.close(reason);
         end
     }
 
@@ -276,21 +270,10 @@ impl Driver {
             Command::Transact(request) => {
                 self.parked.transaction(&self.events, self.options.request_timeout, request);
             }
-            Command::Cancel(target) => self.parked.cancel(target),
-            Command::Call(call) => self.parked.call(call),
-            Command::Change(request) => self.content.changes.push_back(request),
-            // Not connected: there is nothing to send, only to remember.
-            Command::Lock { name, steal } => drop(self.content.locks.want(name, steal)),
-            Command::Unlock(name) => {
-                if self.content.locks.give_back(&name).1 {
-                    self.events.push(Event::Lock { name, state: super::LockState::Released });
-                }
-            }
             Command::Endpoints(endpoints) => {
                 self.endpoints = distinct(endpoints);
                 return true;
             }
-            Command::Reconnect(_) => return true,
         }
         false
     }
@@ -323,21 +306,12 @@ fn serve(
         Command::Transact(request) => {
             parked.transaction(protocol.events(), options.request_timeout, request);
         }
-        Command::Cancel(target) => {
-            parked.cancel(target);
-            protocol.cancel(target);
-        }
-        Command::Call(call) => protocol.ask(now, call),
-        Command::Change(request) => protocol.change(now, request),
-        Command::Lock { name, steal } => protocol.lock(now, name, steal),
-        Command::Unlock(name) => protocol.unlock(now, name),
         Command::Endpoints(new) => {
             *endpoints = distinct(new);
             if !endpoints.contains(endpoint) {
                 return Err(Ending::Left("the endpoint was removed from the list".into()));
             }
         }
-        Command::Reconnect(reason) => return Err(Ending::Left(reason)),
     }
     Ok(())
 }

@@ -1,9 +1,7 @@
 //! A session's events and state.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::locks::LockState;
 use crate::endpoint::Endpoint;
 use crate::error::{OperationResult, TransactError};
 use crate::replica::{Replica, RowChange};
@@ -32,8 +30,7 @@ pub enum Event {
         /// Wanted pairs that were there before.
         absent: Vec<(String, String)>,
     },
-    /// The content was loaded, or brought up to date after a gap or after a change
-    /// of what is followed.
+    /// The content was loaded, or brought up to date after a gap.
     Replaced {
         /// The content.
         replica: Replica,
@@ -53,14 +50,6 @@ pub enum Event {
         tag: u64,
         /// The result of every operation, or why nothing was committed.
         result: Result<Vec<OperationResult>, TransactError>,
-    },
-    /// A lock asked for by [`Session::lock`](super::Session::lock) or
-    /// [`Session::steal`](super::Session::steal) changed hands.
-    Lock {
-        /// Its name.
-        name: Arc<str>,
-        /// What became of it.
-        state: LockState,
     },
     /// The connection was lost or given up.
     Disconnected {
@@ -85,8 +74,6 @@ pub struct SessionState {
     pub connections: u64,
     /// Times that updates did not fit or the consumer was too slow.
     pub resyncs: u64,
-    /// Locks held, by name; only on the server in use.
-    pub locks: BTreeSet<Arc<str>>,
     /// Times that the whole content was loaded, the first included.
     pub loads: u64,
     /// Times that a server knew our last transaction and sent only what came since.

@@ -16,77 +16,38 @@ use crate::value::Value;
 ///
 /// ```
 /// use ovsdb::{Filter, Uuid};
-/// let node = Filter::equals("chassis", Uuid::from_u128(1)).or_includes("tags", "shared");
+/// let node = Filter::equals("chassis", Uuid::from_u128(1)).or_equals("tags", "shared");
 /// assert_eq!(
 ///     serde_json::to_string(&node).unwrap(),
-///     r#"[["chassis","==",["uuid","00000000-0000-0000-0000-000000000001"]],["tags","includes","shared"]]"#
+///     r#"[["chassis","==",["uuid","00000000-0000-0000-0000-000000000001"]],["tags","==","shared"]]"#
 /// );
-/// assert_eq!(serde_json::to_string(&Filter::all()).unwrap(), "[true]");
 /// ```
 #[derive(Clone, Debug, PartialEq)]
-pub struct Filter(Clauses);
-
-#[derive(Clone, Debug, PartialEq)]
-enum Clauses {
-    All,
-    Any(Vec<Condition>),
-}
+pub struct Filter(Vec<Condition>);
 
 /// A filter that a schema does not allow.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("filter on column {column}: {problem}")]
 pub struct FilterError {
     /// The column.
-    pub column: String,
+    column: String,
     /// What is wrong.
-    pub problem: String,
-}
-
-impl Default for Filter {
-    fn default() -> Self {
-        Self::all()
-    }
+    problem: String,
 }
 
 impl Filter {
-    /// Every row.
-    pub fn all() -> Self {
-        Self(Clauses::All)
-    }
-    /// No row: for a table whose rows are asked for later.
-    pub fn none() -> Self {
-        Self(Clauses::Any(Vec::new()))
-    }
     /// Rows for which any of these holds; none of them, no row.
     pub fn any(conditions: impl IntoIterator<Item = Condition>) -> Self {
-        Self(Clauses::Any(conditions.into_iter().collect()))
+        Self(conditions.into_iter().collect())
     }
     /// Rows whose column equals a value.
     pub fn equals(column: &str, value: impl Into<Value>) -> Self {
-        Self::none().or(column, Function::Equal, value)
-    }
-    /// Rows whose column has all these elements.
-    pub fn includes(column: &str, value: impl Into<Value>) -> Self {
-        Self::none().or(column, Function::Includes, value)
-    }
-    /// Also rows for which the comparison holds.
-    pub fn or(mut self, column: &str, function: Function, value: impl Into<Value>) -> Self {
-        if let Clauses::Any(conditions) = &mut self.0 {
-            conditions.push(Condition::new(column, function, value));
-        }
-        self
+        Self::any([]).or_equals(column, value)
     }
     /// Also rows whose column equals a value.
-    pub fn or_equals(self, column: &str, value: impl Into<Value>) -> Self {
-        self.or(column, Function::Equal, value)
-    }
-    /// Also rows whose column has all these elements.
-    pub fn or_includes(self, column: &str, value: impl Into<Value>) -> Self {
-        self.or(column, Function::Includes, value)
-    }
-    /// Whether every row is followed.
-    pub fn is_all(&self) -> bool {
-        self.0 == Clauses::All
+    pub fn or_equals(mut self, column: &str, value: impl Into<Value>) -> Self {
+        self.0.push(Condition::new(column, Function::Equal, value));
+        self
     }
 
     /// Whether a table's schema allows it: its columns exist, the values have their
@@ -95,8 +56,7 @@ impl Filter {
     /// # Errors
     /// The first clause that does not fit.
     pub fn check(&self, table: &TableSchema) -> Result<(), FilterError> {
-        let Clauses::Any(conditions) = &self.0 else { return Ok(()) };
-        for Condition { column, function, value } in conditions {
+        for Condition { column, function, value } in &self.0 {
             let bad = |problem: String| FilterError { column: column.to_string(), problem };
             if &**column == "_uuid" {
                 if value.as_uuid().is_none() {
@@ -137,11 +97,7 @@ fn check_clause(ty: &ColumnType, function: Function, value: &Value) -> Result<()
 
 impl Serialize for Filter {
     fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
-        match &self.0 {
-            Clauses::All => [true].serialize(s),
-            Clauses::Any(conditions) if conditions.is_empty() => [false].serialize(s),
-            Clauses::Any(conditions) => conditions.serialize(s),
-        }
+        if self.0.is_empty() { [false].serialize(s) } else { self.0.serialize(s) }
     }
 }
 
@@ -154,10 +110,8 @@ mod tests {
     #[test]
     fn clauses_are_alternatives_and_none_is_false() {
         let text = |f: &Filter| serde_json::to_string(f).unwrap();
-        assert_eq!(text(&Filter::none()), "[false]");
-        assert_eq!(text(&Filter::none().or_equals("name", "a")), r#"[["name","==","a"]]"#);
-        // Everything and something more is everything.
-        assert!(Filter::all().or_equals("name", "a").is_all());
+        assert_eq!(text(&Filter::any([])), "[false]");
+        assert_eq!(text(&Filter::any([]).or_equals("name", "a")), r#"[["name","==","a"]]"#);
     }
 
     #[test]
@@ -166,11 +120,10 @@ mod tests {
         let port = &schema.tables["Logical_Switch_Port"];
         let ids = AtomMap::from([("k".into(), "v".into())]);
         for good in [
-            Filter::all(),
             Filter::equals("_uuid", crate::Uuid::from_u128(1)),
-            Filter::equals("name", "a").or_includes("external_ids", ids),
-            Filter::none().or("tag", Function::Less, Value::integer(5)),
-            Filter::includes("addresses", "x"),
+            Filter::any([Condition::new("external_ids", Function::Includes, ids)]).or_equals("name", "a"),
+            Filter::any([Condition::new("tag", Function::Less, Value::integer(5))]),
+            Filter::any([Condition::new("addresses", Function::Includes, "x")]),
         ] {
             good.check(port).unwrap();
         }
@@ -178,7 +131,13 @@ mod tests {
             (Filter::equals("colour", "red"), "colour"),
             (Filter::equals("_uuid", "a"), "_uuid"),
             (Filter::equals("name", Value::integer(1)), "name"),
-            (Filter::equals("name", "a").or("name", Function::Less, "b"), "name"),
+            (
+                Filter::any([
+                    Condition::new("name", Function::Equal, "a"),
+                    Condition::new("name", Function::Less, "b"),
+                ]),
+                "name",
+            ),
         ] {
             assert_eq!(bad.check(port).unwrap_err().column, column);
         }

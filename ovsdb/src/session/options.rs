@@ -93,19 +93,14 @@ impl Options {
         self
     }
     /// Declares an index on a column.
-    pub fn index(self, table: &str, column: &str) -> Self {
-        self.index_on(table, [column])
-    }
-    /// Declares an index on several columns together, for
-    /// [`Table::find_by_all`](crate::Table::find_by_all).
-    pub fn index_on<'a>(mut self, table: &str, columns: impl IntoIterator<Item = &'a str>) -> Self {
-        self.indexes.push((table.into(), columns.into_iter().map(str::to_owned).collect()));
+    pub fn index(mut self, table: &str, column: &str) -> Self {
+        self.indexes.push((table.into(), vec![column.into()]));
         self
     }
 
-    /// An empty replica of these tables, with the indexes asked for.
-    pub(super) fn replica(&self, schema: Arc<Schema>, tables: &BTreeMap<String, Vec<String>>) -> Replica {
-        Replica::with_indexes(schema, tables, &self.indexes, self.schema_indexes)
+    /// An empty replica of the wanted tables, with the indexes asked for.
+    pub(super) fn replica(&self, schema: Arc<Schema>) -> Replica {
+        Replica::with_indexes(schema, &self.tables, &self.indexes, self.schema_indexes)
     }
 }
 
@@ -125,7 +120,7 @@ mod tests {
         const PORTS: &str = "Logical_Switch_Port";
         let options = Options::default().table(PORTS, ["name", "type"]).index(PORTS, "type");
         let indexes = |options: &Options| {
-            let replica = options.replica(Arc::new(northbound()), &options.tables);
+            let replica = options.replica(Arc::new(northbound()));
             let layout = replica.table(PORTS).unwrap().layout().clone();
             layout.indexes().map(|columns| columns.join(",")).collect::<Vec<_>>()
         };

@@ -4,40 +4,33 @@
 //! and then applies updates ([`Phase::Synced`]). An inconsistent update leads back to loading, and a schema
 //! change to the greeting. Any other error closes the connection.
 
-mod change;
 mod follow;
 mod load;
 mod requests;
 mod time;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
 use serde_json::json;
 use serde_json::value::RawValue;
-use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::command::{Call, ChangeRequest, Changed, Request, Slot};
+use super::command::{Request, Slot};
 use super::handshake::{self, ServerStatus};
-use super::locks::Locks;
 use super::queue::Producer;
-use super::wanted::Wanted;
 use super::wire::{self, Message, RpcError};
 use super::{Event, Options};
 use crate::endpoint::Endpoint;
-use crate::error::{CallError, TransactError, TransactErrorKind};
+use crate::error::{TransactError, TransactErrorKind};
 use crate::notation::Interner;
 use crate::replica::Replica;
 use crate::schema::Schema;
 
 /// Why a connection ends.
 pub(super) type Failure = String;
-
-/// Who waits for a change of what is followed.
-type ChangeWaiter = oneshot::Sender<Result<Changed, CallError>>;
 
 /// What outlives a connection.
 #[derive(Default)]
@@ -46,17 +39,8 @@ pub(super) struct Content {
     pub(super) replica: Option<Replica>,
     /// The transaction it is as of; zero if the server does not say.
     last_transaction: Option<String>,
-    /// What it holds.
-    loaded: Option<Wanted>,
-    /// What it is to hold.
-    wanted: Wanted,
-    /// Changes of that which have not begun.
-    pub(super) changes: VecDeque<ChangeRequest>,
-    /// Who waits for changes that the next load will show.
-    changing: Vec<ChangeWaiter>,
     /// The last schema reported.
     schema: Option<Arc<Schema>>,
-    pub(super) locks: Locks,
     interner: Interner,
     /// Consecutive initial loads that timed out.
     load_timeouts: u32,
@@ -67,12 +51,6 @@ pub(super) struct Content {
     pub(super) loads: u64,
     /// Loads of only what came since the last transaction.
     pub(super) resumes: u64,
-}
-
-impl Content {
-    pub(super) fn new(options: &Options) -> Self {
-        Self { wanted: Wanted::of(options), ..Self::default() }
-    }
 }
 
 /// The id that stands for no transaction.
@@ -125,26 +103,13 @@ enum Pending {
     ServerMonitor,
     GetSchema,
     Load { monitor: u64, kind: MonitorKind },
-    Conditions { waiter: ChangeWaiter, wanted: Wanted },
     Transact { request: Request, selects: Vec<Option<Arc<str>>>, count: usize, bytes: u64 },
-    Call(Call),
-    Lock(Arc<str>),
-    Unlock(Arc<str>),
 }
 
 struct Waiting {
     what: Pending,
     method: &'static str,
     deadline: Option<Instant>,
-}
-
-/// A monitor with other columns that is being loaded beside the one followed.
-struct Switch {
-    monitor: u64,
-    /// The replica to fill.
-    empty: Replica,
-    wanted: Wanted,
-    waiter: ChangeWaiter,
 }
 
 /// One connection.
@@ -176,10 +141,6 @@ pub(super) struct Protocol<'a> {
     monitor_text: String,
     /// The content being followed; not yet in `content` while loading.
     current: Option<Replica>,
-    /// A change of columns under way.
-    switch: Option<Switch>,
-    /// A change of conditions is under way.
-    changing_conditions: bool,
     /// Replies that must come after the load under way.
     held: Vec<(Event, Slot)>,
     last_resync: Option<Instant>,
@@ -220,8 +181,6 @@ impl<'a> Protocol<'a> {
             monitor: 0,
             monitor_text: String::new(),
             current: None,
-            switch: None,
-            changing_conditions: false,
             held: Vec::new(),
             last_resync: None,
             load_began: now,
@@ -253,11 +212,6 @@ impl<'a> Protocol<'a> {
     /// Where its events go.
     pub(super) fn events(&self) -> &'a Producer {
         self.events
-    }
-
-    /// The locks held.
-    pub(super) fn locks(&self) -> &Locks {
-        &self.content.locks
     }
 
     /// Bytes came in.
@@ -303,18 +257,6 @@ impl<'a> Protocol<'a> {
                 self.answer(request, result);
                 Ok(())
             }
-            Pending::Call(call) => {
-                self.called(call, result);
-                Ok(())
-            }
-            Pending::Lock(name) => {
-                self.lock_answered(&name, result);
-                Ok(())
-            }
-            Pending::Unlock(name) => {
-                self.content.locks.unlock_answered(&name);
-                Ok(())
-            }
             Pending::ServerMonitor => {
                 self.status_known = true;
                 // Servers before 2.9 have no `_Server`: then any that answers will do.
@@ -334,39 +276,24 @@ impl<'a> Protocol<'a> {
                 self.schema = Some(Arc::new(schema));
                 self.greeted(now)
             }
-            Pending::Conditions { waiter, wanted } => {
-                self.conditions_changed(now, waiter, wanted, result);
-                Ok(())
-            }
             Pending::Load { monitor, kind } => self.load_answered(now, monitor, kind, result),
         }
     }
 
-    /// The connection is gone: whatever is in flight has an unknown outcome. Calls
-    /// that only read are given back, for the next connection.
-    pub(super) fn close(mut self, reason: &str) -> Vec<Call> {
+    /// The connection is gone: whatever is in flight has an unknown outcome.
+    pub(super) fn close(mut self, reason: &str) {
         for (event, slot) in std::mem::take(&mut self.held) {
             self.events.push_reply(event, slot);
         }
         self.phase = Phase::Synced;
-        let mut calls = Vec::new();
         for (_, waiting) in std::mem::take(&mut self.waiting) {
-            match waiting.what {
-                Pending::Transact { request, .. } => {
-                    let error = TransactError::new(TransactErrorKind::Disconnected, reason);
-                    self.answer(request, Err(error));
-                }
-                Pending::Call(call) => calls.push(call),
-                // The next load shows it.
-                Pending::Conditions { waiter, .. } => self.content.changing.push(waiter),
-                _ => {}
+            if let Pending::Transact { request, .. } = waiting.what {
+                let error = TransactError::new(TransactErrorKind::Disconnected, reason);
+                self.answer(request, Err(error));
             }
         }
-        self.abandon_switch();
-        self.locks_lost();
         if self.announced {
             self.events.push(Event::Disconnected { reason: reason.to_owned() });
         }
-        calls
     }
 }

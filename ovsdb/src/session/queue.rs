@@ -17,11 +17,8 @@ use tokio::sync::Notify;
 
 use super::Event;
 use super::command::Slot;
-use super::position::Acknowledged;
 use crate::error::TransactErrorKind;
 use crate::replica::Replica;
-
-pub(super) use super::position::Position;
 
 /// Most waiting events other than replies, however few changes they carry.
 const MAX_OTHERS: usize = 65_536;
@@ -42,11 +39,8 @@ struct State {
     /// Waiting `Disconnected` events.
     losses: usize,
     max_changes: usize,
-    /// What the consumer was given last, and its position.
+    /// What the consumer was given last.
     delivered: Option<Replica>,
-    delivered_at: Position,
-    /// Position of the newest content.
-    newest: Position,
     producers_gone: bool,
     consumer_gone: bool,
     overflows: u64,
@@ -54,13 +48,12 @@ struct State {
 
 enum Item {
     Event(Event),
-    /// A content with its position.
-    Content(Event, Position),
+    /// An `Updated` or `Replaced` event.
+    Content(Event),
     /// The contents of one connection in one; reported by `Resync`, then `Replaced`.
     Collapsed {
         announced: bool,
         replica: Replica,
-        position: Position,
     },
     /// A reply, and its transaction's place until it is taken.
     Reply {
@@ -81,7 +74,6 @@ impl Item {
 struct Shared {
     state: Mutex<State>,
     wake: Notify,
-    acknowledged: Acknowledged,
 }
 
 impl Shared {
@@ -103,14 +95,11 @@ pub(super) fn channel(max_changes: usize) -> (Producer, Consumer) {
             losses: 0,
             max_changes,
             delivered: None,
-            delivered_at: Position::default(),
-            newest: Position::default(),
             producers_gone: false,
             consumer_gone: false,
             overflows: 0,
         }),
         wake: Notify::new(),
-        acknowledged: Acknowledged::default(),
     });
     (Producer(shared.clone()), Consumer(shared))
 }
@@ -146,16 +135,6 @@ impl Producer {
         self.0.wake.notify_one();
     }
 
-    /// Position of the newest content.
-    pub(super) fn newest(&self) -> Position {
-        self.0.lock().newest
-    }
-
-    /// What the consumer has acknowledged.
-    pub(super) fn acknowledged(&self) -> &Acknowledged {
-        &self.0.acknowledged
-    }
-
     /// How often the queue has collapsed.
     pub(super) fn overflows(&self) -> u64 {
         self.0.lock().overflows
@@ -174,11 +153,10 @@ fn is_boundary(event: &Event) -> bool {
 
 impl State {
     fn push(&mut self, event: Event, slot: Option<Slot>) {
-        if let Event::Updated { replica, .. } | Event::Replaced { replica, .. } = &event {
-            self.newest = self.newest.next();
-            if self.fold(replica) {
-                return;
-            }
+        if let Event::Updated { replica, .. } | Event::Replaced { replica, .. } = &event
+            && self.fold(replica)
+        {
+            return;
         }
         match &event {
             Event::Updated { changes, .. } => self.changes += changes.len(),
@@ -188,7 +166,7 @@ impl State {
             _ => {}
         }
         let item = match event {
-            Event::Updated { .. } | Event::Replaced { .. } => Item::Content(event, self.newest),
+            Event::Updated { .. } | Event::Replaced { .. } => Item::Content(event),
             Event::Reply { .. } => Item::Reply { event, _place: slot },
             _ => Item::Event(event),
         };
@@ -204,9 +182,8 @@ impl State {
     fn fold(&mut self, newer: &Replica) -> bool {
         let index = self.open.and_then(|n| usize::try_from(n.checked_sub(self.taken)?).ok());
         match index.and_then(|i| self.items.get_mut(i)) {
-            Some(Item::Collapsed { replica, position, .. }) => {
+            Some(Item::Collapsed { replica, .. }) => {
                 *replica = newer.clone();
-                *position = self.newest;
                 true
             }
             _ => false,
@@ -218,13 +195,13 @@ impl State {
         let mut kept: VecDeque<Item> = VecDeque::new();
         let mut content: Option<usize> = None;
         for item in self.items.drain(..) {
-            let (newer, was_announced, at) = match item {
-                Item::Content(Event::Updated { replica, .. } | Event::Replaced { replica, .. }, at) => {
-                    (replica, false, at)
+            let (newer, announced) = match item {
+                Item::Content(Event::Updated { replica, .. } | Event::Replaced { replica, .. }) => {
+                    (replica, false)
                 }
-                Item::Collapsed { announced, replica, position } => (replica, announced, position),
+                Item::Collapsed { announced, replica } => (replica, announced),
                 Item::Event(Event::Resync { .. }) => continue,
-                Item::Event(ref event) | Item::Reply { ref event, .. } | Item::Content(ref event, _) => {
+                Item::Event(ref event) | Item::Reply { ref event, .. } | Item::Content(ref event) => {
                     if is_boundary(event) {
                         content = None;
                     }
@@ -233,17 +210,10 @@ impl State {
                 }
             };
             match content.and_then(|at| kept.get_mut(at)) {
-                Some(Item::Collapsed { replica, position, .. }) => {
-                    *replica = newer;
-                    *position = at;
-                }
+                Some(Item::Collapsed { replica, .. }) => *replica = newer,
                 _ => {
                     content = Some(kept.len());
-                    kept.push_back(Item::Collapsed {
-                        announced: was_announced,
-                        replica: newer,
-                        position: at,
-                    });
+                    kept.push_back(Item::Collapsed { announced, replica: newer });
                 }
             }
         }
@@ -270,13 +240,8 @@ impl State {
         self.others -= usize::from(!item.is_reply());
         self.losses -= usize::from(item.is_loss());
         let event = match item {
-            Item::Event(event) | Item::Reply { event, .. } => event,
-            Item::Content(event, position) => {
-                self.delivered_at = position;
-                event
-            }
-            Item::Collapsed { replica, position, .. } => {
-                self.delivered_at = position;
+            Item::Event(event) | Item::Content(event) | Item::Reply { event, .. } => event,
+            Item::Collapsed { replica, .. } => {
                 let changes = match &self.delivered {
                     Some(old) => replica.changes_since(old),
                     None => replica.changes_since(&replica.emptied()),
@@ -301,26 +266,17 @@ pub(super) struct Consumer(Arc<Shared>);
 
 impl Consumer {
     pub(super) fn try_next(&mut self) -> Option<Event> {
-        let mut state = self.0.lock();
-        self.0.acknowledged.advance(state.delivered_at);
-        state.pop()
-    }
-
-    /// Position of the last content taken.
-    pub(super) fn position(&self) -> Position {
-        self.0.lock().delivered_at
+        self.0.lock().pop()
     }
 
     pub(super) async fn next(&mut self) -> Option<Event> {
         loop {
             {
                 let mut state = self.0.lock();
-                self.0.acknowledged.advance(state.delivered_at);
                 if let Some(event) = state.pop() {
                     return Some(event);
                 }
                 if state.producers_gone {
-                    self.0.acknowledged.end();
                     return None;
                 }
             }
@@ -338,7 +294,6 @@ impl Drop for Consumer {
         state.items.clear();
         state.delivered = None;
         drop(state);
-        self.0.acknowledged.end();
     }
 }
 

@@ -1,7 +1,4 @@
-//! The tables, columns and rows that a session monitors. Applies [`Change`]s, and builds monitor requests for
-//! the parts that the server's schema has.
-
-use std::collections::BTreeMap;
+//! Fits the tables, columns and filters of a session's options to the server's schema.
 
 use serde_json::{Value as Json, json};
 
@@ -10,99 +7,14 @@ use super::filter::Filter;
 use crate::replica::Replica;
 use crate::schema::Schema;
 
-/// Tables with their wanted columns, and filters of some of them.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Wanted {
-    /// Columns by table; an empty list wants all.
-    pub(super) tables: BTreeMap<String, Vec<String>>,
-    /// Filters by table; those without one are followed whole.
-    pub(super) filters: BTreeMap<String, Filter>,
-}
-
-/// A change of what a live session follows: see
-/// [`Session::change`](super::Session::change).
-#[derive(Clone, Debug, Default)]
-pub struct Change {
-    tables: BTreeMap<String, Option<Vec<String>>>,
-    filters: BTreeMap<String, Filter>,
-}
-
-impl Change {
-    /// A change of nothing.
-    pub fn new() -> Self {
-        Self::default()
-    }
-    /// Follows exactly these columns of a table from now on (none: all).
-    pub fn table<'a>(mut self, table: &str, columns: impl IntoIterator<Item = &'a str>) -> Self {
-        self.tables.insert(table.into(), Some(columns.into_iter().map(str::to_owned).collect()));
-        self
-    }
-    /// Stops following a table, and forgets its filter.
-    pub fn without(mut self, table: &str) -> Self {
-        self.tables.insert(table.into(), None);
-        self.filters.remove(table);
-        self
-    }
-    /// Follows only the rows of a table that a filter lets through.
-    pub fn filter(mut self, table: &str, filter: Filter) -> Self {
-        self.filters.insert(table.into(), filter);
-        self
-    }
-
-    /// The first of its filters that a schema does not allow, as text.
-    pub(super) fn unfit(&self, schema: &Schema) -> Option<String> {
-        unfit(&self.filters, schema).next()
-    }
-}
-
-fn unfit<'a>(filters: &'a BTreeMap<String, Filter>, schema: &'a Schema) -> impl Iterator<Item = String> + 'a {
-    filters.iter().filter_map(|(table, filter)| {
-        let error = filter.check(schema.tables.get(table)?).err()?;
-        Some(format!("table {table}: {error}"))
-    })
-}
-
-impl Wanted {
-    pub(super) fn of(options: &Options) -> Self {
-        let mut wanted = Self { tables: options.tables.clone(), filters: BTreeMap::new() };
-        for (table, filter) in &options.filters {
-            wanted.set_filter(table, filter.clone());
-        }
-        wanted
-    }
-
-    fn set_filter(&mut self, table: &str, filter: Filter) {
-        // Without an entry two that want the same are equal.
-        if filter.is_all() {
-            self.filters.remove(table);
-        } else {
-            self.filters.insert(table.to_owned(), filter);
-        }
-    }
-
-    /// With a change made.
-    pub(super) fn changed(&self, change: Change) -> Self {
-        let mut wanted = self.clone();
-        for (table, columns) in change.tables {
-            match columns {
-                Some(columns) => {
-                    wanted.tables.insert(table, columns);
-                }
-                None => {
-                    wanted.tables.remove(&table);
-                    wanted.filters.remove(&table);
-                }
-            }
-        }
-        for (table, filter) in change.filters {
-            wanted.set_filter(&table, filter);
-        }
-        wanted
-    }
-
+impl Options {
     /// Filters that a schema does not allow, as text.
     pub(super) fn unfit(&self, schema: &Schema) -> Vec<String> {
-        unfit(&self.filters, schema).collect()
+        let problem = |(table, filter): (&String, &Filter)| {
+            let error = filter.check(schema.tables.get(table)?).err()?;
+            Some(format!("table {table}: {error}"))
+        };
+        self.filters.iter().filter_map(problem).collect()
     }
 
     /// The filter of a table as far as a schema allows it: one that it does not allow
@@ -123,24 +35,6 @@ impl Wanted {
                 request["where"] = json!(filter);
             }
             requests.insert(table.name().to_string(), json!([request]));
-        }
-        requests
-    }
-
-    /// Requests of `monitor_cond_change` that lead from `self` to `next`.
-    pub(super) fn condition_changes(
-        &self,
-        next: &Wanted,
-        replica: &Replica,
-    ) -> serde_json::Map<String, Json> {
-        let all = Filter::all();
-        let mut requests = serde_json::Map::new();
-        for table in replica.tables().filter(|t| !t.layout().columns().is_empty()) {
-            let of = |wanted: &Wanted| wanted.usable(table.name(), replica.schema()).unwrap_or(&all).clone();
-            let (old, new) = (of(self), of(next));
-            if old != new {
-                requests.insert(table.name().to_string(), json!([{"where": new}]));
-            }
         }
         requests
     }
@@ -185,24 +79,11 @@ mod tests {
     use super::*;
     use crate::testing::northbound;
 
-    fn wanted() -> Wanted {
-        let options = Options::new(Vec::new(), "OVN_Northbound")
+    fn wanted() -> Options {
+        Options::new(Vec::new(), "OVN_Northbound")
             .table("Logical_Switch", ["name", "colour"])
             .table("DNS", ["records"])
-            .filter("Logical_Switch", Filter::equals("name", "a"));
-        Wanted::of(&options)
-    }
-
-    #[test]
-    fn changes_touch_only_what_they_name() {
-        let before = wanted();
-        let after = before.changed(
-            Change::new().without("DNS").table("Spaceship", []).filter("Logical_Switch", Filter::all()),
-        );
-        assert_eq!(after.tables.keys().collect::<Vec<_>>(), ["Logical_Switch", "Spaceship"]);
-        assert_eq!(after.tables["Logical_Switch"], before.tables["Logical_Switch"]);
-        assert!(after.filters.is_empty());
-        assert_eq!(before.changed(Change::new()), before);
+            .filter("Logical_Switch", Filter::equals("name", "a"))
     }
 
     #[test]
@@ -215,12 +96,9 @@ mod tests {
         let colour = ("Logical_Switch".to_owned(), "colour".to_owned());
         assert!(wanted.missing(&schema).contains(&colour));
         // A filter that does not fit follows everything, and says so.
-        let odd = wanted.changed(Change::new().filter("Logical_Switch", Filter::equals("colour", "red")));
+        let odd = wanted.filter("Logical_Switch", Filter::equals("colour", "red"));
         assert_eq!(odd.requests(&replica, true)["Logical_Switch"].to_string(), r#"[{"columns":["name"]}]"#);
         assert_eq!(odd.unfit(&schema).len(), 1);
-        let change = wanted.condition_changes(&odd, &replica);
-        assert_eq!(change["Logical_Switch"].to_string(), r#"[{"where":[true]}]"#);
-        assert!(wanted.condition_changes(&wanted, &replica).is_empty());
     }
 
     #[test]

@@ -6,7 +6,7 @@
 //!     .table("Shelf", |t| t.root().unique(["name"]).scalar("name", string()).set("items", reference("Item")))
 //!     .table("Item", |t| t.scalar("label", string()).optional("price", integer().range(0, 1000)))
 //!     .build();
-//! assert!(schema.column("Item", "price").unwrap().ty.is_optional());
+//! assert_eq!(schema.column("Item", "price").unwrap().ty.min, 0);
 //! ```
 
 use crate::schema::{

@@ -17,8 +17,8 @@ use kube::Client;
 use kube::api::{Api, PostParams};
 use sha2::{Digest, Sha256};
 
-use crate::Slots;
-use crate::http::Peer;
+use super::Slots;
+use super::http::Peer;
 
 /// How long an approval is cached. Denials are not cached, since a role may just have been granted.
 const CACHE_TTL: Duration = Duration::from_secs(60);

@@ -8,7 +8,6 @@ use x509_parser::time::ASN1Time;
 
 /// One X.509 certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Certificate {
     /// Its PEM block, with a final newline.
     pub pem: String,

@@ -15,7 +15,7 @@ use rustls::{
     SignatureScheme,
 };
 
-use crate::tls::Renewed;
+use super::tls::Renewed;
 
 /// Admits the clients that an authority in PEM has certified under one of the common `names`, or any if there are none.
 ///

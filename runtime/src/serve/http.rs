@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 
-use crate::connections::Connections;
+use super::connections::Connections;
 
 /// The time allowed from connecting, or from the last response, to the end of the next request's headers.
 pub(crate) const HEAD: Duration = Duration::from_secs(3);

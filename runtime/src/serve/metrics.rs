@@ -11,8 +11,8 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use tokio::sync::Mutex;
 
-use crate::redact::Redactor;
-use crate::{Access, Tenants};
+use super::redact::Redactor;
+use super::{Access, Tenants};
 
 /// How long anonymous clients share one answer, so that their requests cost neither CPU time nor memory.
 const REUSE: Duration = Duration::from_secs(1);

@@ -60,7 +60,7 @@ fn expect_answer(cluster: &Cluster, client: &PodView, expected: bool) -> Result<
 
 fn example(cluster: &Cluster) -> Result<Vec<Value>> {
     let text = example::read("dpdk.yaml", cluster.lab.plan.family)?;
-    text.split("\n---\n").map(|document| Ok(serde_yaml_ng::from_str(document)?)).collect()
+    Ok(serde_saphyr::from_multiple(&text)?)
 }
 
 /// The example's pod under another name, with a dynamic address and a shell script.

@@ -121,7 +121,7 @@ fn pods_of_two_racks_need_no_tunnel() -> Result<()> {
         // The nodes' own neighbor discovery in the join subnet still uses the tunnels.
         let lab = &cluster.lab;
         let n1 = lab.node("n1")?;
-        let pcap = capture::on_port(lab, &n1, Net::Underlay, "geneve and (tcp or udp)", || {
+        let pcap = capture::on_port(lab, &n1, lab.tunnel_net(), "geneve and (tcp or udp)", || {
             let frames = capture::trunk(lab, &n1, || services_and_policies_work(cluster, &namespace, &pods))?;
             for ip in &pods[1].addresses {
                 let is_routed = |frame: &capture::Frame| frame.destination == *ip && frame.tags == [100];

@@ -69,15 +69,30 @@ pub fn assert_closed(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// How many nodes can connect to their own northbound port.
+fn listening_nodes(cluster: &Cluster) -> Result<usize> {
+    let mut count = 0;
+    for node in cluster.nodes()? {
+        let own = (cluster.lab.plan.primary(Net::Management, node.host()), 6641).into();
+        let connect = || Ok(TcpStream::connect_timeout(&own, Duration::from_secs(2)).is_ok());
+        count += usize::from(Host::lab(cluster, &node.name)?.run(connect)?);
+    }
+    Ok(count)
+}
+
 /// Runs `change`, and fails if the databases answer an outside client at any time after they have first refused one.
 pub fn stay_closed<T>(cluster: &Cluster, change: impl FnOnce() -> Result<T>) -> Result<T> {
+    let members = listening_nodes(cluster)?;
     let has_ended = AtomicBool::new(false);
     let watch = || {
         let mut was_closed = false;
         while !has_ended.load(Ordering::Relaxed) {
+            let before = listening_nodes(cluster)?;
             let open = open_ports(cluster)?;
             ensure!(open.is_empty() || !was_closed, "these ports have opened again: {open:?}");
-            was_closed |= open.is_empty();
+
+            // A member that is restarting answers nobody, which is no refusal.
+            was_closed |= open.is_empty() && before >= members && listening_nodes(cluster)? >= members;
             std::thread::sleep(Duration::from_millis(200));
         }
         ensure!(was_closed, "the databases never refused an outside client");

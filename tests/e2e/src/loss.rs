@@ -39,6 +39,14 @@ pub fn while_cut<T>(
     result
 }
 
+/// Runs `during` while a node's tunnels silently drop everything, and its other traffic passes.
+pub fn while_tunnels_cut<T>(cluster: &Cluster, node: &Node, during: impl FnOnce() -> Result<T>) -> Result<T> {
+    match cluster.lab.tunnel_net() {
+        Net::Underlay => while_cut(cluster, node, &[Net::Underlay], during),
+        shared => netns::without_tunnels(&cluster.lab.plan, &node.member(), shared, during),
+    }
+}
+
 fn is_ready(cluster: &Cluster, node: &Node) -> Result<bool> {
     let object = api::get(&cluster.lab, &format!("/api/v1/nodes/{}", node.name))?;
     Ok(api::condition(&object, "Ready") == "True")

@@ -38,7 +38,9 @@ fn typos(cluster: &Cluster) -> Vec<(String, String)> {
         let words = if index == 0 { api } else { "the default gateway of node".into() };
         typos.push((format!("{ip}/{}", if ip.is_ipv4() { 29 } else { 125 }), words));
     }
-    typos.push((plan.prefixes(Net::Underlay, 0).remove(0), "a tunnel address of node".into()));
+    if cluster.lab.tunnel_net() == Net::Underlay {
+        typos.push((plan.prefixes(Net::Underlay, 0).remove(0), "a tunnel address of node".into()));
+    }
     typos
 }
 

@@ -55,8 +55,7 @@ fn prometheus_has_data_for_the_dashboard_and_the_alerts(cluster: &Cluster) -> Re
         capture(helm.arg(
             "--set=monitoring.enabled=true,monitoring.prometheusOperator=true,monitoring.dashboard=true",
         ))?;
-    let objects: Vec<Value> =
-        rendered.split("\n---\n").map(serde_yaml_ng::from_str).collect::<Result<_, _>>()?;
+    let objects: Vec<Value> = serde_saphyr::from_multiple(&rendered)?;
     let of_kind = |kind: &str| objects.iter().find(|object| object["kind"] == kind).context(kind.to_owned());
     let monitor = &of_kind("ServiceMonitor")?["spec"];
     let mut jobs = Vec::new();

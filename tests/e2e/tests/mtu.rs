@@ -199,7 +199,8 @@ fn the_mtu_fits_each_encapsulation_and_family(cluster: &Cluster) -> Result<()> {
         };
         let v4 = plan.family.v4();
         exact(cluster, &format!("{kind} over IPv{}", if v4 { 4 } else { 6 }), NIC - overhead(kind, v4))?;
-        if plan.family.v4() && plan.family.v6() {
+        // A NIC that also carries the node's address cannot lose IPv4.
+        if plan.family.v4() && plan.family.v6() && cluster.lab.tunnel_net() == Net::Underlay {
             let addresses = Addresses(cluster);
             addresses.leave_ipv6()?;
             exact(cluster, &format!("{kind} over IPv6"), NIC - overhead(kind, false))?;
@@ -215,7 +216,7 @@ struct NicMtu<'a>(&'a Cluster);
 impl NicMtu<'_> {
     fn set(&self, mtu: usize) -> Result<()> {
         for node in self.0.nodes()? {
-            self.0.sh(&node, &format!("ip link set eth1 mtu {mtu}"))?;
+            self.0.sh(&node, &format!("ip link set eth{} mtu {mtu}", self.0.lab.tunnel_net().number()))?;
         }
         Ok(())
     }

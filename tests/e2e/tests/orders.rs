@@ -60,7 +60,7 @@ fn read(cluster: &Cluster, files: &str) -> Result<Vec<Value>> {
     let mut objects = Vec::new();
     for file in files.split(' ') {
         for document in example::read(&format!("{file}.yaml"), cluster.lab.plan.family)?.split("\n---\n") {
-            let mut object: Value = serde_yaml_ng::from_str(document)?;
+            let mut object: Value = serde_saphyr::from_str(document)?;
             if file == "tenant-networks/tenant" {
                 object["metadata"]["namespace"] = "alpha".into();
             }
@@ -170,7 +170,7 @@ fn in_every_order(cluster: &Cluster, files: &str) -> Result<()> {
 /// Helm sorts the objects by kind.
 fn with_helm(cluster: &Cluster, objects: &[Value]) -> Result<()> {
     let chart = tempfile::tempdir()?;
-    let documents = objects.iter().map(serde_yaml_ng::to_string).collect::<Result<Vec<_>, _>>()?;
+    let documents = objects.iter().map(serde_saphyr::to_string).collect::<Result<Vec<_>, _>>()?;
     std::fs::create_dir(chart.path().join("templates"))?;
     std::fs::write(chart.path().join("templates/all.yaml"), documents.join("---\n"))?;
     std::fs::write(chart.path().join("Chart.yaml"), "{apiVersion: v2, name: examples, version: 1.0.0}")?;

@@ -4,13 +4,12 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, SYSTEM};
-use e2e::loss::while_cut;
+use e2e::loss::while_tunnels_cut;
 use e2e::network::{Made, outside_address, shell_pod, two_pods, views};
 use e2e::servers::eventually;
 use e2e::{apply, cluster_test};
 use lab::api;
 use lab::checks::probe;
-use lab::plan::Net;
 use lab::progress::say;
 use serde_json::{Value, json};
 
@@ -56,8 +55,7 @@ fn diagnose_finds_a_cut_tunnel_and_cleans_up(cluster: &Cluster) -> Result<()> {
     succeeds(cluster, &format!("diagnose IPPorts icmp-{}", outside_address(cluster, family.v4())?))?;
 
     let node = cluster.lab.node("n2")?;
-    let (success, text) =
-        while_cut(cluster, &node, &[Net::Underlay], || ko(cluster, "diagnose subnet apart"))?;
+    let (success, text) = while_tunnels_cut(cluster, &node, || ko(cluster, "diagnose subnet apart"))?;
     ensure!(!success && text.contains("failed: TCP to a pod on n2"));
     nothing_is_left(cluster)
 }

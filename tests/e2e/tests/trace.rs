@@ -4,13 +4,12 @@ use std::net::{IpAddr, SocketAddr};
 
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::Cluster;
-use e2e::loss::while_cut;
+use e2e::loss::while_tunnels_cut;
 use e2e::network::{Made, outside_address};
 use e2e::servers::{self, PORT, eventually};
 use e2e::workload::Namespace;
 use e2e::{apply, cluster_test};
 use lab::checks::probe::{self, PodView};
-use lab::plan::Net;
 use lab::progress::say;
 use serde_json::{Value, json};
 
@@ -103,7 +102,7 @@ fn policies_services_and_nodes(cluster: &Cluster) -> Result<()> {
     }
 
     let node = cluster.lab.node("n2")?;
-    while_cut(cluster, &node, &[Net::Underlay], || {
+    while_tunnels_cut(cluster, &node, || {
         agrees(cluster, &web, &db.addresses[..1], PORT, Some("tunnel from node n1 to node n2"))
     })?;
 

@@ -11,7 +11,7 @@ use crate::{Entries, children, elements, read, text};
 pub fn crds(source: &Path) -> Result<Entries> {
     let mut entries = Entries::new();
     for file in children(&source.join("deploy/chart/definitions"))? {
-        let crd: Value = serde_yaml_ng::from_str(&read(&file)?)?;
+        let crd: Value = serde_saphyr::from_str(&read(&file)?)?;
         let (spec, names) = (&crd["spec"], &crd["spec"]["names"]);
         let kind = text(&names["kind"]);
         entries.insert(format!("{kind} scope {}", text(&spec["scope"])));

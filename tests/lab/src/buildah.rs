@@ -130,7 +130,7 @@ impl Buildah {
 /// The part of the repository that the Dockerfiles need besides programs.
 pub(crate) fn build_context() -> Result<tempfile::TempDir> {
     let context = tempfile::tempdir()?;
-    let mut copy = command("cp", ["-r", "--parents", "deploy/scripts", "deploy/ovn", "scripts/ovn.sh"]);
+    let mut copy = command("cp", ["-r", "--parents", "deploy/scripts", "deploy/ovn", "deploy/tools/ovn.sh"]);
     check(copy.arg(context.path()).current_dir(workspace_folder()))?;
     Ok(context)
 }

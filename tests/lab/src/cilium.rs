@@ -50,7 +50,7 @@ pub fn install(lab: &Lab) -> Result<()> {
 
 /// Installs or upgrades Cilium with these further arguments of Helm. By default it is the only network plugin.
 pub fn install_with(lab: &Lab, arguments: &[&str]) -> Result<()> {
-    ensure!(kernel::is_used(lab), "Cilium needs a lab on the kernel datapath");
+    ensure!(kernel::is_used(lab), "Cilium needs a lab with guests");
     let chart = go_source::download(&lab.cache, MODULE)?.join("install/kubernetes/cilium");
     let api_server = lab.plan.primary(Net::Management, HOST_CONTROL);
     let mut helm = install::helm_command(lab)?;

@@ -1,4 +1,4 @@
-//! Runs commands in pods with the node's runc, which takes less CPU time than `kubectl exec`.
+//! Runs commands in pods with the node's OCI runtime, which takes less CPU time than `kubectl exec`.
 //!
 //! A command has its container's user, capabilities, environment and limits either way.
 
@@ -7,11 +7,16 @@ use serde_json::Value;
 
 use crate::run::capture;
 use crate::state::Lab;
-use crate::{api, kernel, node};
+use crate::{api, kernel, node, uml};
 
 /// Where containerd's runc keeps its containers.
 const RUNC_ROOT: &str = "--root=/run/containerd/runc/k8s.io";
 const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
+
+/// The OCI runtime of ordinary nodes. User-Mode Linux is slow at starting Go programs, and runc starts itself twice.
+pub(crate) fn runtime() -> &'static str {
+    if uml::is_inside() { "crun" } else { "runc" }
+}
 
 /// Like [`api::exec`], which it uses for guests and other runtimes.
 pub(crate) fn exec(lab: &Lab, namespace: &str, name: &str, args: &[&str]) -> Result<String> {
@@ -25,7 +30,7 @@ pub(crate) fn exec(lab: &Lab, namespace: &str, name: &str, args: &[&str]) -> Res
     };
 
     let mut command = node::command_in_cgroup(lab, api::text(&pod, "/spec/nodeName"));
-    capture(command.args(["runc", RUNC_ROOT, "exec", id]).args(args))
+    capture(command.args([runtime(), RUNC_ROOT, "exec", id]).args(args))
 }
 
 /// containerd's ID of the container that kubectl would choose.

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use crate::cache::Cache;
 use crate::images::{self, Binaries, Wanted};
 use crate::install::Options;
-use crate::kernel::{self, Datapath};
+use crate::kernel::{self, Nodes};
 use crate::kube_proxy::{self, Mode};
 use crate::ovn::Ovn;
 use crate::plan::Family;
@@ -62,12 +62,12 @@ pub fn control_plane(name: &str, family: Family, kubernetes: Option<PathBuf>) ->
 /// Brings a lab up (or takes the one that is up), makes and imports the images
 /// and installs Weir.
 pub fn prepare(name: &str, nodes: u8, family: Family, binaries: Binaries, options: &Options) -> Result<Lab> {
-    prepare_on(Datapath::default(), name, nodes, family, binaries, options)
+    prepare_on(Nodes::default(), name, nodes, family, binaries, options)
 }
 
-/// Like [`prepare`], on either datapath.
+/// Like [`prepare`], with either kind of node.
 pub fn prepare_on(
-    datapath: Datapath,
+    kind: Nodes,
     name: &str,
     nodes: u8,
     family: Family,
@@ -77,23 +77,23 @@ pub fn prepare_on(
     if options.has_speaker() {
         programs::gobgp(&Cache::open()?)?;
     }
-    let lab = boot(datapath, name, nodes, family, binaries, options.kube_proxy)?;
+    let lab = boot(kind, name, nodes, family, binaries, options.kube_proxy)?;
     install::install(&lab, options)?;
     Ok(lab)
 }
 
 /// Like [`prepare`], but installs neither Weir nor CoreDNS.
 pub fn prepare_bare(name: &str, nodes: u8, family: Family, binaries: Binaries) -> Result<Lab> {
-    boot(Datapath::default(), name, nodes, family, binaries, Mode::default())
+    boot(Nodes::default(), name, nodes, family, binaries, Mode::default())
 }
 
 /// Like [`prepare_bare`], with nodes that have their own kernel.
 pub fn prepare_bare_guests(name: &str, nodes: u8, family: Family) -> Result<Lab> {
-    boot(Datapath::Kernel, name, nodes, family, Binaries::Build, Mode::default())
+    boot(Nodes::Guests, name, nodes, family, Binaries::Build, Mode::default())
 }
 
 pub(crate) fn boot(
-    datapath: Datapath,
+    kind: Nodes,
     name: &str,
     nodes: u8,
     family: Family,
@@ -128,10 +128,10 @@ pub(crate) fn boot(
     let lab = Lab::existing(name)?;
     wanted.context("no images")?.save(&lab)?;
     kube_proxy::set(&lab, proxy)?;
-    if datapath == Datapath::Kernel {
+    if kind == Nodes::Guests {
         kernel::up(&lab, nodes)?;
     } else {
-        ensure!(!kernel::is_used(&lab), "lab {name} has the kernel datapath: take it down first");
+        ensure!(!kernel::is_used(&lab), "lab {name} has guests: take it down first");
         life::up(name, nodes, family, &programs, &cache)?;
     }
     // Import images first: a kubelet that misses one tries to pull it and then backs off for ten seconds.

@@ -9,7 +9,7 @@ use crate::buildah::{BUILD_FLAGS, Buildah, ovn_argument};
 use crate::cache::{Cache, remove};
 use crate::images::{self, Binaries};
 use crate::install::{self, Options, RELEASE};
-use crate::kernel::Datapath;
+use crate::kernel::Nodes;
 use crate::ovn::{Ovn, Part};
 use crate::plan::Family;
 use crate::progress::step;
@@ -21,6 +21,7 @@ use crate::{demo, programs, workspace_folder};
 const CRATES: [&str; 9] =
     ["controller", "daemon", "cli", "cni", "central", "monitor", "gateway", "speaker", "dns"];
 
+/// Where release 0.4.0 has the script that its Dockerfile chooses the OVN with. Later ones have it in `deploy/tools`.
 const OVN_SCRIPT: &str = "scripts/ovn.sh";
 
 /// A debug build of a commit whose image is made from a folder of prebuilt programs.
@@ -55,7 +56,7 @@ pub fn prepare(commit: &str, name: &str, nodes: u8, family: Family, options: &Op
     }
     let release = build(&cache, commit, Ovn::selected()?.as_ref())?;
 
-    let lab = demo::boot(Datapath::default(), name, nodes, family, Binaries::Build, options.kube_proxy)?;
+    let lab = demo::boot(Nodes::default(), name, nodes, family, Binaries::Build, options.kube_proxy)?;
     for node in lab.nodes()? {
         images::import_into(&lab, &node, std::slice::from_ref(&release.archive))?;
     }
@@ -85,9 +86,10 @@ fn build(cache: &Cache, commit: &str, ovn: Option<&Ovn>) -> Result<Release> {
         let work = tempfile::tempdir()?;
         check(command("cp", ["-r"]).arg(&deploy).arg(work.path()))?;
 
-        // Since release 0.4, the Dockerfile itself chooses the OVN, with this script.
-        let chooses_ovn = compiled.join(OVN_SCRIPT).exists();
-        if chooses_ovn {
+        // Since release 0.4, the Dockerfile itself chooses the OVN.
+        let has_script = compiled.join(OVN_SCRIPT).exists();
+        let chooses_ovn = has_script || deploy.join("tools/ovn.sh").exists();
+        if has_script {
             check(command("cp", ["--parents", OVN_SCRIPT]).arg(work.path()).current_dir(&compiled))?;
         }
 
@@ -146,7 +148,7 @@ fn compiled(cache: &Cache, commit: &str) -> Result<PathBuf> {
 
         fs::create_dir_all(draft.join("bin"))?;
         check(command("cp", ["-rL"]).arg(work.join("src/deploy")).arg(draft))?;
-        if work.join("src/deploy/ovn").exists() {
+        if work.join("src").join(OVN_SCRIPT).exists() {
             check(command("cp", ["-r"]).arg(work.join("src/scripts")).arg(draft))?;
         }
         for name in images::BINARIES {
@@ -168,7 +170,9 @@ fn compile(commit: &str, work: &Path) -> Result<()> {
         format!("failed to export commit {commit}; a shallow clone needs `git fetch --unshallow`")
     })?;
     check(command("tar", ["-xf"]).arg(&archive).current_dir(&source))?;
-    let crates = CRATES.into_iter().filter(|it| source.join(it).exists());
+
+    let locked = fs::read_to_string(source.join("Cargo.lock"))?;
+    let crates = CRATES.into_iter().filter(|it| locked.contains(&format!("name = \"{it}\"")));
     let programs = ["build", "--quiet", "--locked", "--bins"]
         .into_iter()
         .chain(crates.flat_map(|it| ["-p", it]))

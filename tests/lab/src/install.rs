@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::cache::Cache;
+use crate::datapath::Datapath;
 use crate::kube_proxy::{self, Mode};
 use crate::plan::{API_PORT, HOST_CONTROL, JOIN_CIDR, Net, POD_CIDR, SERVICE_CIDR, SERVICE_DNS};
 use crate::progress::{Look, quiet_step, say, wait_for};
@@ -73,7 +74,7 @@ impl Options {
             return self.member_nodes.iter().map(|name| lab.node(name)).collect();
         }
         if let Some(central) = kernel::central(lab) {
-            ensure!(self.members <= 1, "a lab on the kernel datapath has one database member");
+            ensure!(self.members <= 1, "a lab with guests has one database member");
             return Ok(vec![central]);
         }
         let (mut nodes, wanted) = (lab.nodes()?, usize::from(self.members.max(1)));
@@ -112,14 +113,15 @@ pub fn values(lab: &Lab, options: &Options) -> Result<Value> {
         "hooks": {"wait": true},
         "agent": {"kubeProxyReplacement": options.kube_proxy == Mode::None},
         "networking": {
-            // The kernel may lack openvswitch, and the kubelet needs eth0.
-            "datapath": "netdev",
-            "tunnelInterface": "eth1",
             "podCIDR": plan.family.join(POD_CIDR.0, POD_CIDR.1),
             "joinCIDR": plan.family.join(JOIN_CIDR.0, JOIN_CIDR.1),
             "serviceCIDR": plan.family.join(SERVICE_CIDR.0, SERVICE_CIDR.1),
         },
     });
+    if lab.datapath() == Datapath::Userspace {
+        values["networking"]["datapath"] = json!(Datapath::Userspace);
+        values["networking"]["tunnelInterface"] = format!("eth{}", lab.tunnel_net().number()).into();
+    }
     if kernel::is_used(lab) {
         kernel::adapt_values(&mut values);
     }

@@ -23,6 +23,8 @@ pub enum Mode {
     Iptables,
     /// In nftables mode.
     Nftables,
+    /// In IPVS mode, which the kernel may lack.
+    Ipvs,
     /// Not at all.
     None,
 }
@@ -55,15 +57,6 @@ pub fn set(lab: &Lab, new: Mode) -> Result<()> {
     write_json(&lab.path(RECORD), &new)
 }
 
-/// Runs kube-proxy in IPVS mode on the present nodes, which must be guests. For [`set`], that counts as iptables.
-pub fn use_ipvs(lab: &Lab) -> Result<()> {
-    set(lab, Mode::None)?;
-    for node in lab.nodes()? {
-        write_json(&file(lab, &node), &configuration(lab, &node, "ipvs"))?;
-    }
-    write_json(&lab.path(RECORD), &Mode::Iptables)
-}
-
 /// The running kube-proxy of a node.
 pub fn process(lab: &Lab, node: &Node) -> Option<Process> {
     let init = node::init(lab, node)?.pid.to_string();
@@ -83,7 +76,7 @@ fn file(lab: &Lab, node: &Node) -> PathBuf {
     lab.node_dir(node).join("etc/kube-proxy.json")
 }
 
-fn configuration(lab: &Lab, node: &Node, mode: impl Serialize) -> Value {
+fn configuration(lab: &Lab, node: &Node, mode: Mode) -> Value {
     json!({
         "apiVersion": "kubeproxy.config.k8s.io/v1alpha1",
         "kind": "KubeProxyConfiguration",

@@ -10,12 +10,13 @@ use crate::state::{read_json, write_json};
 use crate::{cache, netns};
 
 /// Minimum values. Each kubelet, containerd and watching pod uses inotify instances, and neighbour tables are
-/// shared by all namespaces.
+/// shared by all namespaces. User-Mode Linux maps each page of a process separately.
 const SETTINGS: &[(&str, u64)] = &[
     ("fs/inotify/max_user_instances", 8192),
     ("fs/inotify/max_user_watches", 524_288),
     ("net/ipv4/neigh/default/gc_thresh3", 8192),
     ("net/ipv6/neigh/default/gc_thresh3", 8192),
+    ("vm/max_map_count", 1 << 20),
 ];
 
 /// One file per machine. Like the settings, it does not survive a reboot.

@@ -9,8 +9,9 @@ use clap::{Parser, Subcommand};
 
 use lab::cache::Cache;
 use lab::conformance::{self, Suite};
+use lab::datapath::Datapath;
 use lab::images::{self, Binaries, Wanted};
-use lab::kernel::{self, Datapath};
+use lab::kernel::{self, Nodes};
 use lab::plan::{Family, Net};
 use lab::progress::{begin, quiet_step};
 use lab::state::{DEFAULT_NAME, Lab, lock, names};
@@ -55,6 +56,12 @@ enum Action {
         /// Give it a NIC with SR-IOV
         #[arg(long)]
         sriov: bool,
+        /// The command
+        #[arg(last = true, required = true)]
+        command: Vec<String>,
+    },
+    /// Run a command under User-Mode Linux, where labs have the kernel's datapath
+    Uml {
         /// The command
         #[arg(last = true, required = true)]
         command: Vec<String>,
@@ -137,9 +144,9 @@ enum Action {
         /// Use the programs already in the target directory
         #[arg(long)]
         no_build: bool,
-        /// With kernel, the nodes are QEMU guests
-        #[arg(long, value_enum, default_value_t, conflicts_with = "bare")]
-        datapath: Datapath,
+        /// With kernel, the nodes are QEMU guests. By default, they use the running kernel's datapath if it has one
+        #[arg(long, value_enum, conflicts_with = "bare")]
+        datapath: Option<Datapath>,
         /// Stop after importing the images
         #[arg(long, conflicts_with_all = ["members", "member_nodes", "set", "namespace", "kube_proxy", "extra"])]
         bare: bool,
@@ -273,6 +280,7 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
             let run = if sriov { lab::guest::run_with_sriov } else { lab::guest::run };
             return run(&Cache::open()?, &suite, &command).map(ExitCode::from);
         }
+        Action::Uml { command } => return lab::uml::run(&Cache::open()?, &command).map(ExitCode::from),
         Action::Up { nodes, family } => {
             packages::ensure()?;
             let cache = Cache::open()?;
@@ -335,9 +343,13 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
         }
         Action::Show => return show(&Lab::existing(name)?),
         Action::Demo { nodes, family, no_build, datapath, bare, options } => {
+            if datapath == Some(Datapath::Userspace) {
+                select_userspace_datapath()?;
+            }
             let binaries = if no_build { Binaries::AsTheyAre } else { Binaries::Build };
             if !bare {
-                return show(&demo::prepare_on(datapath, name, nodes, family, binaries, &options)?);
+                let kind = if datapath == Some(Datapath::Kernel) { Nodes::Guests } else { Nodes::Namespaces };
+                return show(&demo::prepare_on(kind, name, nodes, family, binaries, &options)?);
             }
             demo::prepare_bare(name, nodes, family, binaries)?;
         }
@@ -363,6 +375,16 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
         Action::OutsideServe => outside::serve()?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Starts this program again with the variable that selects that datapath, unless it has it.
+fn select_userspace_datapath() -> Result<()> {
+    if std::env::var("WEIR_DATAPATH").is_ok_and(|name| name == "netdev") {
+        return Ok(());
+    }
+
+    let mut again = std::process::Command::new(std::env::current_exe()?);
+    Err(again.args(std::env::args_os().skip(1)).env("WEIR_DATAPATH", "netdev").exec().into())
 }
 
 fn show(lab: &Lab) -> Result<ExitCode> {

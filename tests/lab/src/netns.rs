@@ -91,6 +91,22 @@ pub fn add_node(plan: &Plan, node: &str, number: u8) -> Result<()> {
     attach(plan, node, &format!("n{number}"), crate::plan::HOST_NODES + number, &Net::ALL)
 }
 
+/// Replaces a node's namespace by an empty one, whose NICs are down. A port that was cut stays so.
+pub(crate) fn power_off(plan: &Plan, node: &Node) -> Result<()> {
+    let member = node.member();
+    let were_cut = cut_nets(plan, &member)?;
+
+    remove_node(plan, &node.name, node.number)?;
+    run("ip", ["netns", "add", &plan.netns(&node.name)])?;
+    add_nics(plan, &node.name, &member, node.host(), &Net::ALL)?;
+    cut(plan, &member, &were_cut)
+}
+
+/// Configures the NICs after [`power_off`].
+pub(crate) fn power_on(plan: &Plan, node: &Node) -> Result<()> {
+    batch(Some(&plan.netns(&node.name)), &host_commands(plan, node.host(), &Net::ALL))
+}
+
 /// Removes a node's namespace and links.
 pub fn remove_node(plan: &Plan, node: &str, number: u8) -> Result<()> {
     for net in Net::ALL {
@@ -109,11 +125,17 @@ pub(crate) fn port(member: &str, net: Net) -> String {
 
 /// Gives a namespace its NICs and addresses.
 fn attach(plan: &Plan, what: &str, member: &str, host: u8, nets: &[Net]) -> Result<()> {
+    add_nics(plan, what, member, host, nets)?;
+    batch(Some(&plan.netns(what)), &host_commands(plan, host, nets))
+}
+
+fn add_nics(plan: &Plan, what: &str, member: &str, host: u8, nets: &[Net]) -> Result<()> {
     let (switches, netns) = (plan.netns("net"), plan.netns(what));
     let mut outer = Vec::new();
     for &net in nets {
         let (port, nic) = (port(member, net), format!("eth{}", net.number()));
-        outer.push(format!("link add {port} type veth peer name {nic} netns {netns}"));
+        let mac = mac(plan, net, host);
+        outer.push(format!("link add {port} type veth peer name {nic} address {mac} netns {netns}"));
         outer.push(format!("link set {port} master br{} up", net.number()));
     }
     batch(Some(&switches), &outer)?;
@@ -121,7 +143,12 @@ fn attach(plan: &Plan, what: &str, member: &str, host: u8, nets: &[Net]) -> Resu
         disable_tx_checksum(&netns, &format!("eth{}", net.number()))?;
         disable_tx_checksum(&switches, &port(member, net))?;
     }
-    batch(Some(&netns), &host_commands(plan, host, nets))
+    Ok(())
+}
+
+/// The MAC of a host's NIC.
+pub(crate) fn mac(plan: &Plan, net: Net, host: u8) -> String {
+    format!("52:54:00:{:02x}:{:02x}:{host:02x}", plan.index, net.number())
 }
 
 /// The `ip` commands that give a host its addresses and routes. The default gateway is the outside host, so that
@@ -174,8 +201,12 @@ pub fn cut(plan: &Plan, member: &str, nets: &[Net]) -> Result<()> {
 
 /// Whether any port of a member is off its bridge.
 pub fn is_cut(plan: &Plan, member: &str) -> Result<bool> {
+    Ok(!cut_nets(plan, member)?.is_empty())
+}
+
+fn cut_nets(plan: &Plan, member: &str) -> Result<Vec<Net>> {
     let links = capture(&mut command("ip", ["-n", &plan.netns("net"), "-o", "link", "show", "nomaster"]))?;
-    Ok(Net::ALL.iter().any(|net| links.contains(&format!(": {}@", port(member, *net)))))
+    Ok(Net::ALL.into_iter().filter(|net| links.contains(&format!(": {}@", port(member, *net)))).collect())
 }
 
 /// Puts a member's ports back.
@@ -185,6 +216,26 @@ pub fn heal(plan: &Plan, member: &str, nets: &[Net]) -> Result<()> {
         run("ip", ["-n", &plan.netns("net"), "link", "set", &port(member, net), "master", &bridge])?;
     }
     Ok(())
+}
+
+/// Runs `during` while a member's port on that network drops Geneve and VXLAN packets, and nothing else.
+pub fn without_tunnels<T>(
+    plan: &Plan,
+    member: &str,
+    net: Net,
+    during: impl FnOnce() -> Result<T>,
+) -> Result<T> {
+    let nft = |script: &str| run("ip", ["netns", "exec", &plan.netns("net"), "nft", script]);
+    let (table, port) = (format!("bridge tunnels-{member}"), port(member, net));
+    let drop = "udp dport { 6081, 4789 } drop";
+
+    nft(&format!(
+        "table {table} {{ chain forward {{ type filter hook forward priority 0; \
+         iifname {port} {drop}; oifname {port} {drop}; }}; }}"
+    ))?;
+    let result = during();
+    nft(&format!("delete table {table}"))?;
+    result
 }
 
 /// Routes the pod network from the control plane through a node, so that the

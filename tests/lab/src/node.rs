@@ -17,15 +17,17 @@ use crate::process::{Launch, Process};
 use crate::progress::{Look, wait_for};
 use crate::run::command;
 use crate::state::{Lab, Node, check_name, write_json};
-use crate::{api, cache, images, kernel, kube_proxy, netns, vlan};
+use crate::{api, cache, container, images, kernel, kube_proxy, netns, uml, vlan};
 
 /// The pause image's name in containerd's configuration.
 pub const PAUSE_IMAGE: &str = "registry.k8s.io/pause:3.10.1";
+/// Exists in the folder of a node whose NICs are not configured.
+const POWERED_OFF: &str = "powered-off";
 
 /// Adds a node to a lab (its name or the next `nN`) and starts it.
 pub fn add(lab: &Lab, name: Option<&str>) -> Result<Node> {
     if kernel::central(lab).is_some() {
-        bail!("a lab on the kernel datapath keeps the nodes that it began with");
+        bail!("a lab with guests keeps the nodes that it began with");
     }
     let number = lab.free_number()?;
     let name = name.map_or_else(|| format!("n{number}"), str::to_owned);
@@ -108,6 +110,7 @@ pub(crate) fn configure(lab: &Lab, node: &Node) -> Result<()> {
 }
 
 fn containerd_config() -> String {
+    let runtime = container::runtime();
     format!(
         r#"version = 2
 disabled_plugins = [
@@ -125,6 +128,7 @@ disabled_plugins = [
     [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
       runtime_type = "io.containerd.runc.v2"
       [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
+        BinaryName = "{runtime}"
         SystemdCgroup = false
   [plugins."io.containerd.grpc.v1.cri".cni]
     bin_dir = "/opt/cni/bin"
@@ -184,6 +188,11 @@ pub fn start(lab: &Lab, node: &Node) -> Result<()> {
         return kernel::boot(lab, node);
     }
     let dir = lab.node_dir(node);
+    if dir.join(POWERED_OFF).exists() {
+        netns::power_on(&lab.plan, node)?;
+        cache::remove(&dir.join(POWERED_OFF))?;
+    }
+
     let group = lab.plan.cgroup(&node.name);
     // Start without old processes or pod cgroups; cAdvisor spends seconds on each of those.
     cgroup::make(&group)?;
@@ -233,7 +242,14 @@ pub fn stop(lab: &Lab, node: &Node, power: bool) -> Result<()> {
     // Kill whatever is left.
     let group = lab.plan.cgroup(&node.name);
     cgroup::kill_all(&group)?;
-    cgroup::remove(&group)
+    cgroup::remove(&group)?;
+
+    // Other kernels give a node the same boot ID again, so its links must be as it left them.
+    if uml::is_inside() {
+        netns::power_off(&lab.plan, node)?;
+        fs::write(lab.node_dir(node).join(POWERED_OFF), "")?;
+    }
+    Ok(())
 }
 
 /// Stops and removes a node: its Node object, its folder, its namespace.

@@ -12,7 +12,7 @@ use crate::progress::step;
 use crate::run::{capture, check, command, output};
 use crate::workspace_folder;
 
-/// The exit status of `scripts/ovn.sh` if the files cannot be had.
+/// The exit status of `deploy/tools/ovn.sh` if the files cannot be had.
 const UNAVAILABLE: i32 = 3;
 const MIRROR: &str = "WEIR_DEBIAN_MIRROR";
 const SKIP_PATCHES: &str = "OVN_SKIP_PATCHES";
@@ -33,7 +33,7 @@ pub(crate) enum Part {
 }
 
 fn script(setting: &str) -> Result<Command> {
-    let mut script = command(&workspace_folder().join("scripts/ovn.sh").to_string_lossy(), [setting]);
+    let mut script = command(&workspace_folder().join("deploy/tools/ovn.sh").to_string_lossy(), [setting]);
     script.current_dir(workspace_folder());
     // The machine's apt knows no Debian mirror on Ubuntu.
     if std::env::var_os(MIRROR).is_none() {

@@ -17,6 +17,7 @@ use nix::unistd::Pid;
 use crate::cache::{Cache, Key, remove};
 use crate::progress::{Look, quiet_step, say, wait_for};
 use crate::run::{LAZY_GO_COLLECTOR, capture, check, command, run};
+use crate::{state, uml};
 
 /// Cache kind of seeds.
 const KIND: &str = "containerd-seed";
@@ -27,6 +28,10 @@ const DATABASES: &[&str] =
 /// The seed that holds exactly these archives; made when it is missing, from
 /// the newest other one where possible (most layers stay the same).
 pub fn ensure(cache: &Cache, archives: &[PathBuf]) -> Result<PathBuf> {
+    // The machine's files cannot be linked from User-Mode Linux, and lose their extended attributes there.
+    let cache =
+        &if uml::is_inside() { Cache::at(state::base_folder().join(".cache"))? } else { cache.clone() };
+
     let version = capture(&mut command("containerd", ["--version"]))?;
     let mut key = Key::default().text("containerd", version.trim());
     for archive in archives {

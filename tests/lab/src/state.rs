@@ -19,7 +19,8 @@ use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::cache::Cache;
-use crate::plan::{Family, HOST_NODES, MAX_NODE, Plan};
+use crate::datapath::Datapath;
+use crate::plan::{Family, HOST_NODES, MAX_NODE, Net, Plan};
 use crate::programs::Programs;
 use crate::progress::say;
 use crate::{kernel, netns};
@@ -38,6 +39,8 @@ pub struct Lab {
     pub cache: Cache,
     /// Folder of the Kubernetes programs.
     pub kube: PathBuf,
+    /// The datapath of nodes that share this kernel.
+    datapath: Datapath,
 }
 
 /// What `lab.json` holds.
@@ -45,6 +48,8 @@ pub struct Lab {
 struct Record {
     plan: Plan,
     kube: PathBuf,
+    #[serde(default)]
+    datapath: Datapath,
 }
 
 /// A node of a lab.
@@ -122,7 +127,13 @@ impl Lab {
             return Ok(None);
         }
         let record: Record = read_json(&dir.join("lab.json"))?;
-        let lab = Self { plan: record.plan, dir, cache: Cache::open()?, kube: record.kube };
+        let lab = Self {
+            plan: record.plan,
+            dir,
+            cache: Cache::open()?,
+            kube: record.kube,
+            datapath: record.datapath,
+        };
         kernel::adapt_limits(&lab);
         Ok(Some(lab))
     }
@@ -140,12 +151,26 @@ impl Lab {
         for folder in ["bin", "pki", "etcd", "log", "run", "nodes"] {
             fs::create_dir_all(dir.join(folder))?;
         }
+        let datapath = Datapath::for_new_lab()?;
         let plans = (1..=Plan::MAX_INDEX).map(|index| Plan { name: name.to_owned(), index, family });
         let plan = plans.into_iter().find(netns::claim).context("all lab indexes are taken")?;
-        let record = Record { plan: plan.clone(), kube: programs.kube.clone() };
+        let record = Record { plan: plan.clone(), kube: programs.kube.clone(), datapath };
         write_json(&dir.join("lab.json"), &record)?;
         fs::copy(lab_program()?, dir.join("bin/lab")).context("cannot copy the lab program")?;
-        Ok(Self { plan, dir, cache: cache.clone(), kube: programs.kube.clone() })
+        Ok(Self { plan, dir, cache: cache.clone(), kube: programs.kube.clone(), datapath })
+    }
+
+    /// The datapath of its nodes.
+    pub fn datapath(&self) -> Datapath {
+        if kernel::is_used(self) { Datapath::Kernel } else { self.datapath }
+    }
+
+    /// The network that carries its tunnels. The userspace datapath takes over that NIC, and the kubelet needs eth0.
+    pub fn tunnel_net(&self) -> Net {
+        match self.datapath() {
+            Datapath::Kernel => Net::Management,
+            Datapath::Userspace => Net::Underlay,
+        }
     }
 
     /// A path in the state folder.

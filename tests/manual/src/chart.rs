@@ -12,7 +12,7 @@ use crate::{code, table};
 /// A row for each value in `values.yaml`, with the comment above it.
 pub(crate) fn values(file: &Path) -> Result<String> {
     let text = std::fs::read_to_string(file)?;
-    let defaults: Value = serde_yaml_ng::from_str(&text)?;
+    let defaults: Value = serde_saphyr::from_str(&text)?;
     let mut rows = Vec::new();
     let mut path: Vec<&str> = Vec::new();
     let mut comment = String::new();
@@ -54,7 +54,7 @@ pub(crate) fn permissions(built: &Path) -> Result<String> {
     let output = manifests.output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     for document in String::from_utf8(output.stdout)?.split("\n---\n") {
-        let role: Value = serde_yaml_ng::from_str(document)?;
+        let role: Value = serde_saphyr::from_str(document)?;
         let Some(kind @ ("Role" | "ClusterRole")) = role["kind"].as_str() else { continue };
         let mut by_verbs = BTreeMap::<String, Vec<String>>::new();
         for rule in role["rules"].as_array().into_iter().flatten() {

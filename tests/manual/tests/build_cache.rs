@@ -8,7 +8,7 @@ use std::time::SystemTime;
 
 use serde_json::Value;
 
-const SCRIPT: &str = include_str!("../../../scripts/build-cache.sh");
+const SCRIPT: &str = include_str!("../../../tests/tools/build-cache.sh");
 const MANIFEST: &str = "[package]\nname = \"sample\"\nedition = \"2024\"\n[workspace]\n";
 
 /// A package with the programs `same`, `edited` and `located`.
@@ -20,7 +20,7 @@ impl Checkout {
         let checkout = Self(machine.canonicalize().unwrap().join(name));
         let printing = |text: &str| format!("fn main() {{ print!({text}) }}");
 
-        checkout.write("scripts/build-cache.sh", SCRIPT);
+        checkout.write("tests/tools/build-cache.sh", SCRIPT);
         checkout.write("Cargo.toml", MANIFEST);
         checkout.write("clippy.toml", "");
         checkout.write("src/bin/same.rs", &printing("\"same\""));
@@ -47,9 +47,9 @@ impl Checkout {
 
     /// Builds as `make build` does, and returns the names of the programs that had to be compiled.
     fn build(&self) -> Vec<String> {
-        self.run("bash scripts/build-cache.sh restore");
+        self.run("bash tests/tools/build-cache.sh restore");
         let messages = self.run("cargo build --offline --message-format json");
-        self.run("bash scripts/build-cache.sh save");
+        self.run("bash tests/tools/build-cache.sh save");
 
         let mut compiled: Vec<_> = messages
             .lines()

@@ -37,7 +37,7 @@ fn every_event_reason_of_the_controller_is_listed() {
 
 #[test]
 fn every_metric_of_weirs_own_is_listed() {
-    let mut files = vec!["daemon/src/records/server.rs".to_owned(), "secure/src/expiry.rs".to_owned()];
+    let mut files = vec!["daemon/src/records/server.rs".to_owned(), "runtime/src/serve/expiry.rs".to_owned()];
     for folder in ["controller/src/telemetry/metrics", "daemon/src/telemetry/metrics"] {
         let entries = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(folder).read_dir().unwrap();
         files.extend(
@@ -89,7 +89,7 @@ fn every_port_that_the_chart_opens_on_a_node_is_listed() {
     let output = Command::new(weir).args(["manifests", "--values", values]).output().unwrap();
     let mut ports = BTreeSet::new();
     for document in String::from_utf8(output.stdout).unwrap().split("\n---\n") {
-        let object: Value = serde_yaml_ng::from_str(document).unwrap();
+        let object: Value = serde_saphyr::from_str(document).unwrap();
         let pod = &object["spec"]["template"]["spec"];
         if pod["hostNetwork"] == true {
             collect_ports(pod, &mut ports);
@@ -121,7 +121,7 @@ fn an_ovn_folder_needs_every_package_that_it_replaces() {
     let packages = Vec::from_iter(purged.split(';').next().unwrap().split(' '));
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("ovn-folder");
     let file = |package: &str| folder.join(format!("{package}_1_all.deb"));
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/ovn.sh");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/tools/ovn.sh");
     let is_accepted = || Command::new(script).arg(&folder).output().unwrap().status.success();
     std::fs::create_dir_all(&folder).unwrap();
     for missing in &packages {

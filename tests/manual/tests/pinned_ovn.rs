@@ -44,7 +44,7 @@ impl Checkout {
     fn new() -> Self {
         let checkout = Self(tempfile::tempdir().unwrap());
         let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-        for script in ["scripts/ovn.sh", "deploy/ovn/apply-patches.sh"] {
+        for script in ["deploy/tools/ovn.sh", "deploy/ovn/apply-patches.sh"] {
             checkout.write(script, &fs::read_to_string(repository.join(script)).unwrap());
         }
 
@@ -71,7 +71,7 @@ impl Checkout {
     }
 
     fn download(&self, mirror: Option<&'static str>, snapshot: Option<&'static str>) -> Output {
-        self.bash(&["scripts/ovn.sh"])
+        self.bash(&["deploy/tools/ovn.sh"])
             .env("APT_CONFIG", self.0.path().join("apt.conf"))
             .env("WEIR_CACHE", self.0.path().join("cache"))
             .env("WEIR_OVN_ARCHITECTURE", "amd64")

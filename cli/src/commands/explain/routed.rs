@@ -1,8 +1,8 @@
 //! The lines about a routed class, for the class itself and for its namespaces and their pods.
 
 use anyhow::Result;
+use crds::Routed;
 use crds::routed::{Record, SegmentName};
-use crds::spec::Routed;
 use crds::{IpPool, Subnet, keys};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 

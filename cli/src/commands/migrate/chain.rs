@@ -4,10 +4,10 @@ use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
 use super::checks::Unsupported;
-use super::flags::Flags;
 use super::installation::AGENT;
-use super::object::{container, items, text};
 use super::plan::Plan;
+use crate::util::flags::Flags;
+use crate::util::object::{container, items, text};
 
 const OWN: &str = "kube-ovn";
 
@@ -90,7 +90,7 @@ mod tests {
         let values = json!({"ovn": {"members": ["192.0.2.1"]}, "agent": {"cniChain": found.value()}});
         assert!(found.unsupported().is_none() && found.missing_from(&values).is_empty());
         let objects = crate::manifests::objects(&values, "kube-system").unwrap();
-        let template = &super::super::object::find(&objects, AGENT).unwrap()["spec"]["template"];
+        let template = &crate::util::object::find(&objects, AGENT).unwrap()["spec"]["template"];
         let rendered = &template["metadata"]["annotations"]["ovn.kubernetes.io/cni-configuration"];
         assert_eq!(Chain::parse(rendered.as_str().unwrap().as_bytes()).unwrap().value(), found.value());
     }

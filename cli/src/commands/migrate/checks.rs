@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::flags::Flags;
 use super::installation::Installation;
-use super::object::{
+use super::values::MEMBER_LABEL;
+use crate::changes::{self, Change, Snapshot};
+use crate::util::flags::Flags;
+use crate::util::object::{
     abridged, app, container, describe, env, find, host_path, id, is_ready, is_workload, items, kind, name,
     namespace, node_of, qualified, text,
 };
-use super::values::MEMBER_LABEL;
-use crate::changes::{self, Change, Snapshot};
 
 /// Something in use that Weir does not serve, or serves differently. `--allow NAME` accepts it.
 #[derive(Debug, Serialize)]
@@ -21,39 +21,6 @@ pub(super) struct Unsupported {
     pub(super) consequence: String,
     pub(super) objects: Vec<String>,
 }
-
-/// The kinds of kubeovn.io that the controller implements. A test keeps this equal to its table of kinds.
-pub(super) const SERVED_KINDS: &[&str] = &[
-    "BgpConf",
-    "DNSNameResolver",
-    "EgressIP",
-    "EvpnConf",
-    "HostFirewall",
-    "IP",
-    "IPPool",
-    "IptablesDnatRule",
-    "IptablesEIP",
-    "IptablesFIPRule",
-    "IptablesSnatRule",
-    "OvnDnatRule",
-    "OvnEip",
-    "OvnFip",
-    "OvnSnatRule",
-    "ProviderNetwork",
-    "QoSPolicy",
-    "RouterLBRule",
-    "SecurityGroup",
-    "Subnet",
-    "SwitchLBRule",
-    "TenantNetwork",
-    "TenantNetworkClass",
-    "Vip",
-    "Vlan",
-    "Vpc",
-    "VpcDns",
-    "VpcEgressGateway",
-    "VpcNatGateway",
-];
 
 const KIND: &str = "not served: existing OVN rows stay, but no longer follow objects and pods";
 const FEATURE: &str = "not served: the feature is no longer maintained";
@@ -122,7 +89,7 @@ pub(super) fn unsupported(found: &Installation) -> Vec<Unsupported> {
         if let Some((name, consequence)) = refused_reference(found, object) {
             add(name, consequence, qualified.clone());
         }
-        if !SERVED_KINDS.contains(&kind(object)) {
+        if !crds::KINDS.iter().any(|served| served.kind == kind(object)) {
             add(kind(object), KIND, qualified);
         } else if RESTARTED.contains(&kind(object)) {
             add(

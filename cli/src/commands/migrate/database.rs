@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::api::Api;
+use crate::cluster::Api;
 use crate::cluster::database::{Database, NORTHBOUND, SOUTHBOUND};
 
 pub(super) const DATABASES: [Database; 2] = [NORTHBOUND, SOUTHBOUND];

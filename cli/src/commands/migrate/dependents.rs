@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use super::checks::{self, Unsupported};
 use super::installation::Installation;
-use super::object::{abridged, host_path, id, items, kind, name, namespace, pod_spec, qualified, text};
 use super::plan::LEFTOVERS;
+use crate::util::object::{abridged, host_path, id, items, kind, name, namespace, pod_spec, qualified, text};
 
 /// Weir narrows or removes the permissions of these.
 const ACCOUNTS: [&str; 4] = ["ovn", "ovn-ovs", "kube-ovn-cni", "kube-ovn-app"];

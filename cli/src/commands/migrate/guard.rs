@@ -11,13 +11,12 @@ use crds::keys;
 use k8s_openapi::api::core::v1::Node;
 use serde_json::Value;
 
-use super::api::Api;
 use super::helper::Helpers;
-use super::object::{items, kind, name, text};
 use super::plan::Plan;
-use crate::cluster::MetaExt;
 use crate::cluster::wait::Progress;
 use crate::cluster::workloads::CENTRAL;
+use crate::cluster::{Api, MetaExt};
+use crate::util::object::{items, kind, name, text};
 
 /// `resources` are Kube-OVN's objects, whose IPs have the addresses of the listed clients.
 pub(super) fn close(api: &Api, plan: &Plan, helpers: &Helpers, resources: &[Value]) -> Result<()> {

@@ -6,13 +6,14 @@ use anyhow::{Context, Result};
 use k8s_openapi::api::apps::v1::DaemonSet;
 use serde_json::{Value, json};
 
-use super::api::Api;
 use super::chain;
 use super::installation::{AGENT, CENTRAL, OVS, OVS_DPDK};
-use super::object::{abridged, describe, is_ready, name, node_of, pod_spec, volume};
 use super::plan::Plan;
-use crate::cluster::pull::{idle_pod, pull_also};
+use crate::cluster::Api;
+use crate::cluster::temporary::Temporary;
 use crate::cluster::wait::Progress;
+use crate::util::json::decode;
+use crate::util::object::{abridged, describe, is_ready, name, node_of, pod_spec, volume};
 
 pub(super) const NAME: &str = "weir-migrate";
 /// The DaemonSet's annotation that shows another user where the migration's state is.
@@ -27,29 +28,21 @@ pub(super) fn daemon_set(plan: &Plan, folder: &str) -> Result<Value> {
         (agent, "/run/xtables.lock"),
         (ovs, "/run/openvswitch"),
     ];
-    let (mut volumes, mut mounts) = (Vec::new(), Vec::new());
+
+    let mut helper = Temporary::idle(NAME, &decode(pod_spec(ovs)));
+    helper.make_privileged();
     for (workload, path) in paths {
         let volume =
             volume(workload, path).with_context(|| format!("{} does not mount {path}", name(workload)))?;
-        mounts.push(json!({"name": volume["name"], "mountPath": path}));
-        volumes.push(volume);
+        helper.mount(decode(volume), path);
     }
-    let mut spec = idle_pod(pod_spec(ovs), NAME);
-    spec["containers"][0]["securityContext"] = json!({"privileged": true, "runAsUser": 0});
-    spec["containers"][0]["volumeMounts"] = json!(mounts);
-    spec["volumes"] = json!(volumes);
     if let Ok(dpdk) = plan.new_object(OVS_DPDK) {
-        pull_also(&mut spec, pod_spec(dpdk));
+        helper.pull_also(&decode(pod_spec(dpdk)));
     }
-    Ok(json!({
-        "apiVersion": "apps/v1",
-        "kind": "DaemonSet",
-        "metadata": {"name": NAME, "annotations": {FOLDER_ANNOTATION: folder}},
-        "spec": {
-            "selector": {"matchLabels": {"app": NAME}},
-            "template": {"metadata": {"labels": {"app": NAME}}, "spec": spec},
-        },
-    }))
+
+    let mut set = helper.daemon_set();
+    set.metadata.annotations = Some([(FOLDER_ANNOTATION.into(), folder.into())].into());
+    Ok(json!(set))
 }
 
 /// The running helpers.

@@ -7,8 +7,8 @@ use anyhow::{Context, Result, ensure};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::api::Api;
-use super::object::{app, container, env, find, is_ready, items, kind, name, pod_spec, text, words};
+use crate::cluster::Api;
+use crate::util::object::{app, container, env, find, is_ready, items, kind, name, pod_spec, text, words};
 
 pub(super) const CENTRAL: &str = "Deployment/ovn-central";
 pub(super) const CONTROLLER: &str = "Deployment/kube-ovn-controller";

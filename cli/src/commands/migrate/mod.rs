@@ -3,7 +3,6 @@
 //! [`installation`] takes a snapshot of the cluster. [`checks`], [`values`], [`plan`] and [`steps`] decide
 //! from it without further access, and [`switch`] carries the plan out.
 
-pub(super) mod api;
 mod backup;
 mod chain;
 mod checks;
@@ -38,7 +37,6 @@ use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::Namespace;
 use serde_json::{Value, json};
 
-use self::api::Api;
 use self::backup::{Backup, PLAN, RESOURCES, STATE, State, VALUES};
 use self::checks::Unsupported;
 use self::installation::Installation;
@@ -46,9 +44,9 @@ use self::plan::Plan;
 use self::report::Report;
 use self::steps::Step;
 use self::switch::Switch;
-use crate::cluster::{Cluster, MetaExt};
+use crate::cluster::{Api, Cluster, MetaExt};
+use crate::util::object::list;
 use crate::util::output::print;
-use crate::util::{flags, object};
 
 /// Options of `migrate`.
 #[derive(Debug, clap::Args)]
@@ -228,7 +226,7 @@ fn back_up(api: &Api, backup: &Backup, found: &Installation, plan: &Plan) -> Res
     for database in database::DATABASES {
         backup.write(&format!("ovn{}_db.db", database.short), &database::backup(api, pod, database)?)?;
     }
-    backup.save(RESOURCES, &json!({"apiVersion": "v1", "kind": "List", "items": found.resources}))?;
+    backup.save(RESOURCES, &list(&found.resources))?;
     backup.write(VALUES, crate::yaml::to_string(&plan.values)?.as_bytes())?;
     backup.save(PLAN, plan)?;
     // Last, because its presence says that the backup is complete.

@@ -7,9 +7,9 @@ use anyhow::{Context, Result};
 use crds::ovn_release;
 use serde::{Deserialize, Serialize};
 
-use super::api::Api;
 use super::checks::Unsupported;
 use super::plan::Plan;
+use crate::cluster::Api;
 use crate::commands::upgrade::order::DATABASES_FIRST;
 
 pub(super) const DATABASES_CONFIG: &str = "ConfigMap/ovn-databases";

@@ -4,11 +4,11 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::api::{Api, is_recreated};
 use super::checks;
 use super::installation::{CENTRAL, Installation, LEASE};
-use super::object::{env, find, id, kind};
 use super::order::Order;
+use crate::cluster::{Api, is_recreated};
+use crate::util::object::{env, find, id, kind};
 
 /// Kube-OVN's components that carry no traffic. The webhook's registration goes before its server.
 pub(super) const LEFTOVERS: [&str; 8] = [

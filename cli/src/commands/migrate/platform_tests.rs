@@ -4,14 +4,14 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::installation::{CENTRAL, CONTROLLER, Installation};
-use super::object::{id, items, kind, pod_spec, text};
 use super::plan::Plan;
 use super::{checks, dependents, rendered, tests, values};
+use crate::util::object::{id, items, kind, pod_spec, text};
 
 const PLATFORMS: &str = include_str!("../../../../tests/e2e/lifecycle/platforms/fixtures.yaml");
 
 fn fixture(name: &str) -> Value {
-    serde_yaml_ng::from_str::<Value>(PLATFORMS).unwrap()[name].take()
+    serde_saphyr::from_str::<Value>(PLATFORMS).unwrap()[name].take()
 }
 
 /// Without `running`, it has only what its manifests show.

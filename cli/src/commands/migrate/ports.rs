@@ -6,9 +6,8 @@ use anyhow::{Context, Result};
 use crds::Ip;
 use serde_json::Value;
 
-use super::api::Api;
-use super::object::{is_ready, items, name, text};
-use crate::cluster::MetaExt;
+use crate::cluster::{Api, MetaExt};
+use crate::util::object::{is_ready, items, name, text};
 
 /// The port of a pod or a virtual machine.
 struct Port {

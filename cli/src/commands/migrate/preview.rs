@@ -3,15 +3,15 @@
 use anyhow::{Context, Result, anyhow};
 use serde_json::{Value, json};
 
-use super::api::Api;
 use super::chain::{self, Chain};
 use super::checks::compare_schemas;
 use super::database::{self, DATABASES};
 use super::installation::{AGENT, CONTROLLER, Installation};
-use super::object::{container, describe, items, pod_spec, volume, words};
 use super::order::{self, Releases};
 use super::plan::Plan;
+use crate::cluster::Api;
 use crate::cluster::wait::Progress;
+use crate::util::object::{container, describe, items, pod_spec, volume, words};
 
 pub(super) const POD: &str = "weir-migrate-preview";
 const CONTAINER: &str = "kube-ovn-controller";
@@ -40,7 +40,7 @@ pub(super) fn run(api: &Api, found: &Installation, plan: &Plan) -> Result<Previe
 }
 
 /// The controller's pod with Kube-OVN's permissions, on a free port, and without the labels that Services
-/// and anti-affinity rules select.
+/// and anti-affinity rules select. It stays JSON, so that the trial has every field that the user has set.
 pub(super) fn pod(controller: &Value, found: &Installation, timeout: u64) -> Value {
     let mut spec = pod_spec(controller).clone();
     spec["serviceAccountName"] = pod_spec(&found.controller)["serviceAccountName"].clone();

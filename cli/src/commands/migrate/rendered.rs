@@ -6,8 +6,8 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use super::installation::{CENTRAL, Installation};
-use super::object::{abridged, find, kind, namespace, text};
 use super::{Options, checks, dependents, values};
+use crate::util::object::{abridged, find, kind, namespace, text};
 use crate::util::output::print;
 
 /// Prints the values, and on standard error what the manifests show of the report.

@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use super::checks::Unsupported;
 use super::installation::Summary;
-use super::object::abridged;
 use super::plan::Changes;
+use crate::util::object::abridged;
 
 /// The text report shows this many lines of northbound changes; JSON has every row.
 const SHOWN_ROWS: usize = 100;

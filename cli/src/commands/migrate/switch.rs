@@ -7,12 +7,10 @@ use crds::keys::FINALIZER;
 use k8s_openapi::api::core::v1::Node;
 use serde_json::{Value, json};
 
-use super::api::Api;
 use super::backup::{Backup, RESOURCES, STATE, State};
 use super::chain::Chain;
 use super::helper::{self, Helpers};
 use super::installation::{AGENT, CENTRAL, CONTROLLER, LEASE, OVS, OVS_DPDK};
-use super::object::{abridged, app, is_ready, is_workload, items, kind, name, same_program};
 use super::order::{DATABASES_CONFIG, Order};
 use super::plan::Plan;
 use super::ports::Ports;
@@ -20,7 +18,8 @@ use super::steps::{Step, Undo, steps, undo};
 use super::workloads::{self, NodePods};
 use super::{database, guard};
 use crate::cluster::wait::Progress;
-use crate::cluster::{MetaExt, NodeExt};
+use crate::cluster::{Api, MetaExt, NodeExt};
+use crate::util::object::{abridged, app, is_ready, is_workload, items, kind, name, same_program};
 
 /// Defines `save_flows`, whose output Weir's `ovs-ovn` loads when it starts.
 const FLOWS: &str = include_str!("../../../../deploy/scripts/flows.sh");

@@ -1,17 +1,16 @@
 //! The migration's decisions, on the stand-in installation of the end-to-end test.
 
-use controller_core::model::facts::Kind;
 use controller_core::model::resource::Resource;
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::flags::Flags;
 use super::installation::{AGENT, CENTRAL, CONTROLLER, Installation, OVS, OVS_DPDK};
-use super::object::{container, id, words};
 use super::order::{Order, Releases};
 use super::plan::Plan;
 use super::steps::{self, Step, Undo, undo};
 use super::{checks, database, preview, values};
+use crate::util::flags::Flags;
+use crate::util::object::{container, id, words};
 
 const STAND_INS: &str = include_str!("../../../../tests/e2e/lifecycle/migrate/kube-ovn.yaml");
 
@@ -20,7 +19,7 @@ pub(super) fn installation(edits: &[(&str, &str)]) -> Installation {
     let defaults = [("@MEMBERS@", "192.0.2.1"), ("@REPLICAS@", "1"), ("@SSL@", "true")];
     let yaml =
         edits.iter().chain(&defaults).fold(STAND_INS.to_owned(), |yaml, (from, to)| yaml.replace(from, to));
-    let mut objects: Vec<Value> = serde_yaml_ng::from_str(&yaml).unwrap();
+    let mut objects: Vec<Value> = serde_saphyr::from_str(&yaml).unwrap();
     objects.push(json!({
         "kind": "Node",
         "metadata": {"name": "n1", "labels": {"kubernetes.io/os": "linux", "kube-ovn/role": "master"}},
@@ -73,13 +72,10 @@ fn a_default_installation_passes() {
 
 #[test]
 fn the_served_kinds_are_the_controllers() {
-    let implemented = Resource::watched()
-        .into_iter()
-        .filter(|it| !matches!(it.kind, Kind::Other(_)) || Kind::EXTENSIONS.contains(&it.kind));
-    let mut kinds: Vec<_> =
-        implemented.filter(|r| r.api_version == "kubeovn.io/v1").map(|r| r.name).collect();
-    kinds.sort_unstable();
-    assert_eq!(checks::SERVED_KINDS, kinds);
+    let watched =
+        Resource::watched().into_iter().filter(|resource| resource.api_version == crds::API_VERSION);
+    let watched = std::collections::BTreeSet::from_iter(watched.map(|resource| resource.name));
+    assert_eq!(watched, crds::KINDS.iter().map(|info| info.kind).collect());
 }
 
 #[test]
@@ -213,8 +209,11 @@ fn dpdk_nodes_get_weirs_daemon_set_with_their_settings() {
     let plan = plan(&found);
     let switch = plan.new_object(OVS_DPDK).unwrap();
     assert_eq!(container(switch)["resources"], resources);
-    assert_eq!(super::object::host_path(switch, "/opt/ovs-config"), Some("/srv/ovs"));
-    assert_eq!(super::object::app(switch), super::object::app(plan.old_object(OVS_DPDK).unwrap()));
+    assert_eq!(crate::util::object::host_path(switch, "/opt/ovs-config"), Some("/srv/ovs"));
+    assert_eq!(
+        crate::util::object::app(switch),
+        crate::util::object::app(plan.old_object(OVS_DPDK).unwrap())
+    );
 }
 
 #[test]

@@ -6,10 +6,10 @@ use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
 use super::dependents;
-use super::flags::Flags;
 use super::installation::{Installation, OVS_DPDK};
-use super::object::{container, env, find, host_path, items, pod_spec, text, volume};
 use crate::cluster::service_links;
+use crate::util::flags::Flags;
+use crate::util::object::{container, env, find, host_path, items, pod_spec, text, volume};
 
 /// The agent's default `--cni-conf-name`.
 pub(super) const CNI_CONFIGURATION: &str = "01-kube-ovn.conflist";

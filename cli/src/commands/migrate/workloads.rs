@@ -3,12 +3,12 @@
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-use super::api::{Api, is_recreated};
-use super::object::{
-    abridged, app, describe, id, is_deleted, is_ready, is_workload, name, node_of, same_program,
-};
 use super::plan::on_delete;
 use crate::cluster::wait::Progress;
+use crate::cluster::{Api, is_recreated};
+use crate::util::object::{
+    abridged, app, describe, id, is_deleted, is_ready, is_workload, name, node_of, same_program,
+};
 
 /// Deletes a workload and waits until its pods are gone.
 pub(super) fn stop(api: &Api, deployment: &Value) -> Result<()> {

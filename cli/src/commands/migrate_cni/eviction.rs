@@ -4,6 +4,7 @@
 //! budget stays available too. The node stays schedulable, since a replacement may fit nowhere else.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use anyhow::{Result, bail};
 use k8s_openapi::api::core::v1::Pod;
@@ -14,8 +15,7 @@ use super::owners::Owner;
 use super::record::{Record, Side};
 use super::workloads::{self, LOSSES, owner};
 use crate::cluster::wait::Progress;
-use crate::cluster::{MetaExt, PodExt};
-use crate::commands::migrate::api::Api;
+use crate::cluster::{Api, MetaExt, PodExt};
 use crate::util::output::first_few;
 
 /// What can be done now.
@@ -23,7 +23,24 @@ use crate::util::output::first_few;
 pub(super) struct Round<'a> {
     pub(super) evict: Vec<&'a Pod>,
     /// Why the node is not done yet, apart from those.
-    pub(super) waiting: Vec<String>,
+    pub(super) waiting: Vec<Reason>,
+}
+
+/// Why a node is not done yet.
+#[derive(Debug)]
+pub(super) enum Reason {
+    /// The pod with this name is being deleted. That needs no attention, so only a timeout reports it.
+    Terminating(String),
+    Other(String),
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Terminating(pod) => write!(f, "pod {pod} is terminating"),
+            Self::Other(text) => f.write_str(text),
+        }
+    }
 }
 
 fn is_serving(pod: &Pod) -> bool {
@@ -56,12 +73,15 @@ pub(super) fn round<'a>(
     let mut disrupted = BTreeSet::new();
     for (uid, before) in record.replicas.iter().filter(|(uid, count)| serving(uid) < **count) {
         let reason = if let Some(pod) = replicas(pods, uid).find(|pod| !is_serving(pod)) {
-            let state = pod.unready().unwrap_or_else(|| "terminating".into());
-            format!("pod {} is {state}", pod.metadata.full_name())
+            let name = pod.metadata.full_name();
+            match pod.unready() {
+                Some(state) => Reason::Other(format!("pod {name} is {state}")),
+                None => Reason::Terminating(name),
+            }
         } else {
             let Some(workload) = record.owners.get(uid) else { continue };
             let now = serving(uid);
-            match desired(workload)? {
+            Reason::Other(match desired(workload)? {
                 Some(count) if now >= count => continue,
                 Some(count) => format!("{workload} has {now} of its {count} pods; see its events"),
                 // No further eviction can harm it.
@@ -69,7 +89,7 @@ pub(super) fn round<'a>(
                 None => format!(
                     "{workload} has {now} of its former {before} pods; if it was scaled down, restart its old pods yourself"
                 ),
-            }
+            })
         };
         round.waiting.push(reason);
         disrupted.insert(uid);
@@ -80,11 +100,11 @@ pub(super) fn round<'a>(
         let loss = LOSSES.iter().find(|loss| (loss.affects)(pod) && !record.allowed.contains(loss.name));
 
         if pod.metadata.deletion_timestamp.is_some() {
-            round.waiting.push(format!("pod {name} is terminating"));
+            round.waiting.push(Reason::Terminating(name));
         } else if workloads::is_static(pod) {
-            round.waiting.push(format!("restart the static pod {name}"));
+            round.waiting.push(Reason::Other(format!("restart the static pod {name}")));
         } else if let Some(loss) = loss {
-            round.waiting.push(format!("evicting pod {name} needs --allow {}", loss.name));
+            round.waiting.push(Reason::Other(format!("evicting pod {name} needs --allow {}", loss.name)));
         } else if !pod.is_ready() || owner(pod).is_none_or(|owner| disrupted.insert(&owner.uid)) {
             round.evict.push(pod);
         }
@@ -156,12 +176,17 @@ fn step(
             Ok(()) => format!("evicted pod {name}"),
             Err(error) => format!("failed to evict pod {name}: {error:#}"),
         };
-        waiting.insert(0, outcome);
+        waiting.insert(0, Reason::Other(outcome));
     }
-    for line in waiting.iter().filter(|line| !line.ends_with("terminating") && told.insert((*line).clone())) {
-        eprintln!("  {line}");
+    for reason in &waiting {
+        if let Reason::Other(line) = reason
+            && told.insert(line.clone())
+        {
+            eprintln!("  {line}");
+        }
     }
 
+    let waiting: Vec<_> = waiting.iter().map(Reason::to_string).collect();
     Ok(if waiting.is_empty() {
         Progress::Done(Change::Complete)
     } else {

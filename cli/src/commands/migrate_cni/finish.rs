@@ -6,13 +6,12 @@ use serde_json::json;
 use super::plugin::{Plugin, surveyed};
 use super::record::{Phase, Record, Side};
 use super::{helpers, switch};
-use crate::cluster::MetaExt;
 use crate::cluster::workloads::{CONTROLLER, DAEMON};
-use crate::commands::install::found::Found;
-use crate::commands::install::helm::Helm;
-use crate::commands::install::{Findings, conflicts, survey};
-use crate::commands::migrate::api::Api;
+use crate::cluster::{Api, MetaExt};
 use crate::commands::status;
+use crate::setup::found::Found;
+use crate::setup::helm::Helm;
+use crate::setup::{Findings, conflicts, survey};
 use crate::util::json::field;
 use crate::util::output::{first_few, say};
 

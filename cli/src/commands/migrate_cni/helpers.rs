@@ -5,12 +5,12 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 
 use super::record::Record;
-use crate::cluster::pull::idle_pod;
+use crate::cluster::temporary::{Temporary, toleration};
 use crate::cluster::wait::Progress;
 use crate::cluster::workloads::DAEMON;
-use crate::cluster::{MetaExt, PodExt};
-use crate::commands::migrate::api::Api;
-use crate::util::json::{field, items};
+use crate::cluster::{Api, MetaExt, PodExt};
+use crate::util::json::{decode, field};
+use crate::util::object::{find, pod_spec};
 
 const NAME: &str = "weir-migrate-cni";
 const SCRIPT: &str = include_str!("node.sh");
@@ -20,17 +20,12 @@ pub(super) const MIGRATING: &str = "ovn.kubernetes.io/migrating";
 pub(super) fn start(api: &Api, record: &Record) -> Result<()> {
     let values = record.effective_values()?;
 
-    let mut pod = pod_beside_daemon(api, record, NAME)?;
-    pod["hostPID"] = true.into();
-    let changes = json!({
-        "securityContext": {"privileged": true, "runAsUser": 0},
-        "env": [
-            {"name": "CONF_DIR", "value": field(&values, "/hostPaths/cniConf")},
-            {"name": "CONF_NAME", "value": record.file_name()},
-        ],
-    });
-    json_patch::merge(&mut pod["containers"][0], &changes);
-    api.apply(&[daemon_set(NAME, &pod)])
+    let mut helper = beside_daemon(api, record, NAME)?;
+    helper.spec.host_pid = Some(true);
+    helper.make_privileged();
+    helper.set_env("CONF_DIR", field(&values, "/hostPaths/cniConf"));
+    helper.set_env("CONF_NAME", record.file_name());
+    api.apply(&[daemon_set(helper)])
 }
 
 /// Deletes the helpers and the probes.
@@ -40,28 +35,25 @@ pub(super) fn delete(api: &Api) -> Result<()> {
     api.run(&["delete", "pods", "--wait=false", &selector]).map(drop)
 }
 
-/// The spec of an idle pod with Weir's image, for the nodes that run Weir's daemon.
-pub(super) fn pod_beside_daemon(api: &Api, record: &Record, name: &str) -> Result<Value> {
+/// An idle workload with Weir's image, for the nodes that run Weir's daemon.
+pub(super) fn beside_daemon(api: &Api, record: &Record, name: &str) -> Result<Temporary> {
     let mut values = record.values.clone();
     // Only Helm renders some of these.
     json_patch::merge(&mut values, &json!({"monitoring": null}));
     let objects = crate::manifests::objects(&values, api.cluster.namespace())?;
-    let daemon = objects.iter().find(|it| it["kind"] == "DaemonSet" && it["metadata"]["name"] == DAEMON.name);
+    let daemon = find(&objects, &format!("DaemonSet/{DAEMON}")).context("the chart has no daemon")?;
 
-    let mut pod = idle_pod(&daemon.context("the chart has no daemon")?["spec"]["template"]["spec"], name);
-    let toleration = json!({"key": MIGRATING, "operator": "Exists"});
-    pod["tolerations"] = items(&pod["tolerations"]).cloned().chain([toleration]).collect();
-    Ok(pod)
+    let mut idle = Temporary::idle(name, &decode(pod_spec(daemon)));
+    idle.spec.tolerations.get_or_insert_default().push(toleration(Some(MIGRATING)));
+    Ok(idle.labelled(&[("app", name), (MIGRATING, "true")]))
 }
 
-pub(super) fn daemon_set(name: &str, pod: &Value) -> Value {
-    let labels = json!({"app": name, MIGRATING: "true"});
-    json!({
-        "apiVersion": "apps/v1",
-        "kind": "DaemonSet",
-        "metadata": {"name": name, "labels": labels},
-        "spec": {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}},
-    })
+/// The DaemonSet has its pods' labels, by which [`delete`] finds it.
+pub(super) fn daemon_set(workload: Temporary) -> Value {
+    let labels = workload.labels.clone();
+    let mut set = workload.daemon_set();
+    set.metadata.labels = Some(labels);
+    json!(set)
 }
 
 /// The pods with this `app` label that are not being deleted.

@@ -27,12 +27,11 @@ use anyhow::{Context, Result, bail, ensure};
 
 use self::record::{Phase, Record, Side};
 use self::snapshot::Snapshot;
-use super::install::found::Found;
-use super::install::helm::Helm;
-use super::install::overrides::Overrides;
-use super::migrate::api::Api;
-use super::{install, status};
-use crate::cluster::Cluster;
+use super::status;
+use crate::cluster::{Api, Cluster};
+use crate::setup::found::Found;
+use crate::setup::helm::Helm;
+use crate::setup::overrides::Overrides;
 use crate::util::output::{Format, say};
 
 /// Options of `migrate-cni`.
@@ -90,7 +89,7 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
         Some(record) => with_same_settings(record, options)?,
         None if options.apply => {
             let plan = inspect(&api, options)?;
-            install::prepare(cluster, &plan.choice)?;
+            crate::setup::prepare(cluster, &plan.choice)?;
             plan.record
         }
         None => bail!("no switch is in progress in namespace {}", cluster.namespace()),

@@ -12,10 +12,10 @@ use super::report::Report;
 use super::snapshot::Snapshot;
 use super::{policies, workloads};
 use crate::cluster::{MetaExt, PodExt};
-use crate::commands::install::found::Found;
-use crate::commands::install::survey::Survey;
-use crate::commands::install::values::{self, Choice};
-use crate::commands::install::{Findings, check_values, conflicts};
+use crate::setup::found::Found;
+use crate::setup::survey::Survey;
+use crate::setup::values::{self, Choice};
+use crate::setup::{Findings, check_values, conflicts};
 use crate::util::json::{field, items};
 use crate::util::output::first_few;
 

@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::report::Report;
 use super::snapshot::Snapshot;
 use crate::cluster::MetaExt;
-use crate::commands::install::found::{Distribution, Found, cidrs};
+use crate::setup::found::{Distribution, Found, cidrs};
 use crate::util::json::field;
 
 /// Other values of `type` in these plugins' CNI configurations. Weir does the same work.

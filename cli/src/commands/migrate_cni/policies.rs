@@ -10,7 +10,7 @@ use super::record::Record;
 use super::report::Report;
 use super::snapshot::Snapshot;
 use crate::cluster::MetaExt;
-use crate::commands::install::found::cidrs;
+use crate::setup::found::cidrs;
 use crate::util::json::field;
 
 pub(super) fn check(snapshot: &Snapshot, record: &Record, report: &mut Report) {

@@ -7,21 +7,16 @@ use serde_json::json;
 use super::helpers::{self, MIGRATING};
 use super::record::{Record, Side};
 use crate::cluster::wait::Progress;
-use crate::cluster::{MetaExt, NodeExt, PodExt};
-use crate::commands::migrate::api::Api;
+use crate::cluster::{Api, MetaExt, NodeExt, PodExt};
 
 pub(super) const NAME: &str = "weir-migrate-probe";
 const SCRIPT: &str = include_str!("probe.sh");
 
 pub(super) fn start(api: &Api, record: &Record) -> Result<()> {
-    let mut pod = helpers::pod_beside_daemon(api, record, NAME)?;
-    pod["hostNetwork"] = false.into();
-    let changes = json!({
-        // The kubelet would expand `$(NAME)` and `$$`.
-        "command": ["sh", "-c", SCRIPT.replace('$', "$$"), "probe.sh", "serve"],
-        "env": [{"name": "POD_IPS", "valueFrom": {"fieldRef": {"fieldPath": "status.podIPs"}}}],
-    });
-    json_patch::merge(&mut pod["containers"][0], &changes);
+    let mut probe = helpers::beside_daemon(api, record, NAME)?;
+    probe.spec.host_network = Some(false);
+    probe.run(SCRIPT, &["probe.sh", "serve"]);
+    probe.set_env_from("POD_IPS", "status.podIPs");
 
     // The namespace may deny all traffic by default.
     let policy = json!({
@@ -30,7 +25,7 @@ pub(super) fn start(api: &Api, record: &Record) -> Result<()> {
         "metadata": {"name": NAME, "labels": {MIGRATING: "true"}},
         "spec": {"podSelector": {"matchLabels": {"app": NAME}}, "ingress": [{}], "egress": [{}]},
     });
-    api.apply(&[policy, helpers::daemon_set(NAME, &pod)])
+    api.apply(&[policy, helpers::daemon_set(probe)])
 }
 
 /// Recreates the node's probe until the runtime gives it an address on that side.

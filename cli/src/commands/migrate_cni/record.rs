@@ -12,9 +12,8 @@ use super::owners::Owner;
 use super::plugin::Plugin;
 use super::workloads::has_pod_network;
 use crate::cluster::wait::Progress;
-use crate::cluster::{Cluster, MetaExt, PodExt};
-use crate::commands::install::values::previous_cidrs;
-use crate::commands::migrate::api::Api;
+use crate::cluster::{Api, Cluster, MetaExt, PodExt};
+use crate::setup::values::previous_cidrs;
 
 const NAME: &str = "weir-migrate-cni";
 const KEY: &str = "record.json";

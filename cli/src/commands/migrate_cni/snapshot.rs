@@ -11,9 +11,9 @@ use serde_json::Value;
 
 use super::plugin::Plugin;
 use super::workloads;
-use crate::commands::install::found::Found;
-use crate::commands::install::survey;
-use crate::commands::migrate::api::Api;
+use crate::cluster::Api;
+use crate::setup::found::Found;
+use crate::setup::survey;
 use crate::util::json::{decode, field, items};
 
 #[derive(Debug, Default)]

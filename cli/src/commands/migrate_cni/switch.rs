@@ -15,8 +15,7 @@ use super::record::{Record, Side};
 use super::{eviction, probes, workloads};
 use crate::cluster::wait::Progress;
 use crate::cluster::workloads::DAEMON;
-use crate::cluster::{MetaExt, NodeExt, PodExt};
-use crate::commands::migrate::api::Api;
+use crate::cluster::{Api, MetaExt, NodeExt, PodExt};
 use crate::util::output::first_few;
 
 /// Moves up to `limit` nodes, and returns how many remain.

@@ -7,8 +7,8 @@ use super::report::Report;
 use super::snapshot::Snapshot;
 use super::{eviction, plan, switch};
 use crate::cluster::MetaExt;
-use crate::commands::install::found::Found;
-use crate::commands::install::tests::{cluster, k3s};
+use crate::setup::found::Found;
+use crate::setup::tests::{cluster, k3s};
 
 const FLANNEL: &str = "cni-type flannel\nFLANNEL_NETWORK 10.16.0.0/16\n";
 
@@ -187,7 +187,7 @@ fn rounds(desired: Option<usize>) -> impl FnMut(&[Pod]) -> Vec<String> {
         let leaving: Vec<_> = pods.iter().filter(|pod| !pod.metadata.name().ends_with("new")).collect();
         let round = eviction::round(pods, &leaving, Side::Weir, &mut record, |_| Ok(desired)).unwrap();
         let evicted = round.evict.iter().map(|pod| pod.metadata.name().to_owned());
-        evicted.chain(round.waiting).collect()
+        evicted.chain(round.waiting.iter().map(ToString::to_string)).collect()
     }
 }
 

@@ -25,8 +25,7 @@ pub(super) fn check(cluster: &Cluster, report: &mut Report, packet: &Packet<'_>,
     let Some(first) = firewalls.first() else { return Ok(()) };
     let specs = Vec::from_iter(firewalls.iter().map(|firewall| &firewall.spec));
 
-    let mut sent = HostPort::default();
-    sent.protocol = protocol.into();
+    let sent = HostPort { protocol: protocol.into(), ..HostPort::default() };
     let has_port = |it: &HostPort| {
         it.protocol_number() == sent.protocol_number()
             && it.range().is_some_and(|range| range.contains(&port))

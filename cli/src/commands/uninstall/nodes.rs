@@ -2,13 +2,14 @@
 
 use anyhow::{Context, Result};
 use crds::keys;
-use k8s_openapi::api::core::v1::{Container, Node, Pod, PodSpec, Toleration};
+use k8s_openapi::api::core::v1::{Container, Node, Pod, PodSpec};
 use kube::ResourceExt;
-use kube::api::{DeleteParams, ListParams, ObjectMeta, Patch, PatchParams, PostParams};
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use serde_json::{Map, Value, json};
 
 use super::workloads::Installation;
 use super::{Failures, is_reachable};
+use crate::cluster::temporary::{Temporary, words};
 use crate::cluster::wait::{self, Progress};
 use crate::cluster::{Connection, NodeExt, PodExt, unless_gone};
 use crate::util::output::say;
@@ -66,8 +67,6 @@ fn one_shot(template: &PodSpec, container: Container) -> PodSpec {
         restart_policy: Some("Never".into()),
         node_selector: None,
         affinity: None,
-        tolerations: Some(vec![Toleration { operator: Some("Exists".into()), ..Toleration::default() }]),
-        automount_service_account_token: Some(false),
         ..template.clone()
     }
 }
@@ -84,7 +83,7 @@ pub(super) fn cleanup_pod(daemon: &PodSpec) -> Result<PodSpec> {
 pub(super) fn switch_pod(ovs: &PodSpec, central: Option<&PodSpec>, purge: bool) -> Result<PodSpec> {
     let mut template = ovs.clone();
     let mut container = ovs.containers.first().context("ovs-ovn has no container")?.clone();
-    container.command = Some(["sh", "-c", include_str!("switch.sh"), "switch.sh"].map(String::from).into());
+    container.command = words(&["sh", "-c", include_str!("switch.sh"), "switch.sh"]);
     container.args = purge.then(|| vec!["purge".into()]);
     if let Some(central) = central.filter(|_| purge) {
         let mut mounts =
@@ -131,16 +130,13 @@ pub(super) async fn run(
     let (selected, now) =
         (ListParams::default().labels(&format!("app={APP}")), DeleteParams::default().grace_period(0));
     api.delete_collection(&now, &selected).await.context("failed to delete earlier cleanup pods")?;
+
+    let cleanup = Temporary::new(&format!("weir-{step}"), spec.clone()).labelled(&[("app", APP)]);
     for node in nodes {
-        let metadata = ObjectMeta {
-            generate_name: Some(format!("weir-{step}-")),
-            labels: Some([("app".to_owned(), APP.to_owned())].into()),
-            ..ObjectMeta::default()
-        };
-        let spec = Some(PodSpec { node_name: Some(node.clone()), ..spec.clone() });
-        let created = api.create(&PostParams::default(), &Pod { metadata, spec, status: None }).await;
+        let created = api.create(&PostParams::default(), &cleanup.pod_on(node)).await;
         created.with_context(|| format!("failed to create the cleanup pod for node {node}"))?;
     }
+
     let mut failures: Failures =
         nodes.iter().map(|node| (node.clone(), "its cleanup pod is missing".to_owned())).collect();
     let check = async || {
@@ -172,6 +168,7 @@ pub(super) async fn run(
     if let Err(error) = wait::until(step, installation.timeout, check).await {
         say(format!("{step}: {error:#}"));
     }
+
     // A pod that started late could undo a reinstall.
     api.delete_collection(&now, &selected).await.context("failed to delete the cleanup pods")?;
     say(format!(

@@ -8,7 +8,7 @@ use kube::api::DeleteParams;
 use super::workloads::Installation;
 use crate::cluster::wait::{self, Progress};
 use crate::cluster::workloads::{OVS, OVS_DPDK};
-use crate::cluster::{pull, unless_gone};
+use crate::cluster::{pull, temporary, unless_gone};
 use crate::util::output::say;
 
 /// ConfigMaps that the chart's first and last hook create.
@@ -29,7 +29,7 @@ pub(super) async fn has_failed(installation: &Installation<'_>) -> Result<bool> 
 /// Leaves Open vSwitch running without its DaemonSet. The next installation adopts the pods.
 pub(super) async fn keep_network(installation: &Installation<'_>) -> Result<()> {
     for name in [pull::PULL, pull::STANDBY] {
-        pull::stop(installation.connection, name).await?;
+        temporary::stop(installation.connection, name).await?;
     }
     let api = installation.connection.api::<DaemonSet>();
     for name in [OVS.name, OVS_DPDK.name] {

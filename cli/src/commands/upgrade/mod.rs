@@ -20,7 +20,6 @@ use crds::databases;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::api::{DeleteParams, ListParams, Preconditions};
-use serde_json::json;
 
 use self::plan::Step;
 use self::standby::Image;
@@ -28,7 +27,8 @@ use self::state::{PodState, Workload};
 use crate::changes::{self, Allow};
 use crate::cluster::wait::{self, Progress};
 use crate::cluster::workloads::{CENTRAL, CONTROLLER, DAEMON, Name, switches};
-use crate::cluster::{Cluster, Connection, pull};
+use crate::cluster::{Cluster, Connection, pull, temporary};
+use crate::util::object;
 use crate::util::output::say;
 use crate::yaml;
 
@@ -119,7 +119,7 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<ExitCode> {
 
         if let Some(objects) = &manifests {
             rollout.prepare(Some(&Image::of(objects)?), None, allow).await?;
-            let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
+            let list = object::list(objects);
             // A conflict with whoever installed Weir would leave the release half applied.
             let apply = ["apply", "--server-side", "--force-conflicts", "--filename=-"];
             cluster.pipe(&apply, list.to_string().as_bytes())?;
@@ -143,7 +143,7 @@ pub(crate) async fn finish(connection: &Connection<'_>, pace: &Pace) -> Result<(
         rollout.wait_rolled_out(switch).await?;
     }
     // Until now, its pods have kept the kubelets from removing the unused image.
-    pull::stop(connection, pull::PULL).await?;
+    temporary::stop(connection, pull::PULL).await?;
     if nodes_first {
         order::hold(connection, false).await?;
         rollout.wait_rolled_out(CENTRAL).await?;
@@ -154,7 +154,7 @@ pub(crate) async fn finish(connection: &Connection<'_>, pace: &Pace) -> Result<(
         rollout.restart(DAEMON).await?;
     }
     rollout.wait_rolled_out(DAEMON).await?;
-    pull::stop(connection, pull::STANDBY).await?;
+    temporary::stop(connection, pull::STANDBY).await?;
 
     rollout.wait_for_tls().await?;
     for gateway in gateways::held(connection).await? {
@@ -203,7 +203,7 @@ impl Rollout<'_> {
         };
         let prepared = prepared.await;
         if prepared.is_err() {
-            pull::stop(connection, pull::STANDBY).await?;
+            temporary::stop(connection, pull::STANDBY).await?;
         }
         prepared
     }

@@ -5,16 +5,21 @@
 use anyhow::{Context, Result};
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{
-    Container, ExecAction, LocalObjectReference, Pod, PodSpec, Probe, Volume, VolumeMount,
+    Container, ExecAction, LocalObjectReference, Pod, PodSpec, Probe, ResourceRequirements, Volume,
+    VolumeMount,
 };
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::api::ListParams;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::cluster::Connection;
-use crate::cluster::pull::{self, STANDBY};
+use crate::cluster::pull::STANDBY;
+use crate::cluster::temporary::{Temporary, words};
 use crate::cluster::workloads::{DAEMON, OVS};
 
 const READY_FILE: &str = "/tmp/ready";
+/// Without a request, it would answer too late on a busy node. A larger one could preempt other pods.
+const CPU_REQUEST: &str = "10m";
 const PREPARE_NODE: &str =
     "/kube-ovn/keep-shared-certificate.sh && ovn-controller --version > /dev/termination-log";
 
@@ -57,12 +62,11 @@ pub(super) async fn start(connection: &Connection<'_>, image: &Image) -> Result<
     let template = |set: &DaemonSet| set.spec.clone().and_then(|spec| spec.template.spec).unwrap_or_default();
     let shared_certificate = template(&ovs).volumes.into_iter().flatten().find(|volume| volume.name == "tls");
     let pod = pod(template(&daemon), image, shared_certificate);
-    pull::apply(connection, STANDBY, &ovs, &json!(pod)).await.map(|()| true)
+    Temporary::new(STANDBY.name, pod).start(connection, &ovs).await.map(|()| true)
 }
 
 /// The running daemon's pod, so that it has the same settings, but with the new image and without its ports.
 fn pod(mut daemon: PodSpec, image: &Image, shared_certificate: Option<Volume>) -> PodSpec {
-    let strings = |words: &[&str]| Some(words.iter().map(ToString::to_string).collect());
     let running = daemon.containers.first().cloned().unwrap_or_default();
     let base = Container {
         image: Some(image.name.clone()),
@@ -74,7 +78,7 @@ fn pod(mut daemon: PodSpec, image: &Image, shared_certificate: Option<Volume>) -
     };
 
     let mut prepare =
-        Container { name: "prepare".into(), command: strings(&["sh", "-c", PREPARE_NODE]), ..base.clone() };
+        Container { name: "prepare".into(), command: words(&["sh", "-c", PREPARE_NODE]), ..base.clone() };
     if let Some(volume) = shared_certificate {
         let mount = VolumeMount {
             name: volume.name.clone(),
@@ -85,11 +89,15 @@ fn pod(mut daemon: PodSpec, image: &Image, shared_certificate: Option<Volume>) -
         daemon.volumes.get_or_insert_default().push(volume);
     }
 
-    let ready = ExecAction { command: strings(&["test", "-e", READY_FILE]) };
+    let ready = ExecAction { command: words(&["test", "-e", READY_FILE]) };
     let standby = Container {
         name: "standby".into(),
-        command: strings(&["/kube-ovn/kube-ovn-daemon", "--stand-by", READY_FILE]),
+        command: words(&["/kube-ovn/kube-ovn-daemon", "--stand-by", READY_FILE]),
         args: running.args,
+        resources: Some(ResourceRequirements {
+            requests: Some([("cpu".to_owned(), Quantity(CPU_REQUEST.into()))].into()),
+            ..ResourceRequirements::default()
+        }),
         startup_probe: Some(Probe {
             exec: Some(ready),
             period_seconds: Some(1),

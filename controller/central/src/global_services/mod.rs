@@ -43,7 +43,11 @@ pub(crate) struct Options {
 }
 
 pub(crate) async fn run(options: Options) -> Result<()> {
-    logging::start(logging::Format::Text, logging::parse_filter("info")?, std::io::stderr)?;
+    runtime::logging::start(
+        runtime::logging::Format::Text,
+        runtime::logging::parse_filter("info")?,
+        std::io::stderr,
+    )?;
     let mut terminate = signal(SignalKind::terminate())?;
     let client = crate::api::own_client().await?;
 

@@ -14,7 +14,7 @@ use k8s_openapi::api::core::v1::Secret;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData,
 };
-use secure::Certificate;
+use runtime::serve::Certificate;
 use serde_json::{Value, json};
 
 const CA_LIFETIME: Duration = Duration::from_hours(24 * 3653);

@@ -87,8 +87,7 @@ async fn pass(paths: &Paths, settings: &Settings, client: &Client, secrets: &Api
     let global = Global::read(paths).await?;
     let nodes = if authority.is_rotating() || !global.on { nodes(client).await? } else { Nodes::new() };
 
-    let mut state = ClusterState::default();
-    state.cacert = authority.bundle();
+    let mut state = ClusterState { cacert: authority.bundle(), ..ClusterState::default() };
     // A database that was restored from an older backup must not let clear text through.
     if global.on || published.is_on() {
         state.encryption = ClusterState::ON.into();

@@ -22,11 +22,11 @@ use std::sync::Arc;
 use crds::{SubnetSpec, keys};
 use ovsdb::Value;
 
-use super::acl::{self, Direction, FAMILIES};
-use super::rows;
+use super::build::acl::{self, Direction, FAMILIES};
+use super::build::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{CLUSTER_IP_SET, Column, Facts, Kind, MemberFact, RowKey, Table};
-use crate::model::io::Config;
+use crate::model::config::Config;
 use crate::model::projected::{Balancer, NodeView, SharedUnit};
 use crate::model::strings::digest;
 use crate::model::watched::{Protocol, ServiceSpec};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crds::keys::NEAR_OVN_LIMIT;
 
-use super::rows;
+use super::build::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Gate, ObjectRef};
 

@@ -31,7 +31,7 @@ fn of_namespace(view: &dyn View, namespace: &Arc<str>) -> Option<u32> {
 pub(super) fn of_port(view: &dyn View, namespace: &Arc<str>, pod: &PodView, ports: usize) -> Option<u32> {
     let given = match of_namespace(view, namespace) {
         Some(limit) => [Some(limit), None],
-        None => [Some(view.stores().isolation().conntrack_limit), part_of_share(view, namespace, pod, ports)],
+        None => [Some(view.config().isolation.conntrack_limit), part_of_share(view, namespace, pod, ports)],
     };
 
     let own = number(pod.requests.get(keys::CONNTRACK_LIMIT));

@@ -7,7 +7,8 @@ use crds::{SubnetSpec, keys, net};
 use ovn_syntax::{DhcpOptions, Family, RaConfigs};
 use ovsdb::Value;
 
-use super::{rows, u2o};
+use super::build::rows;
+use super::u2o;
 use crate::compile::view::View;
 use crate::ipam::mac;
 use crate::model::compiled::{Column, Facts, Gone, RowKey, Table};

@@ -4,10 +4,11 @@
 use crds::{API_VERSION, keys, net};
 use serde_json::{Value, json};
 
-use super::rows::{self, RowBuilder, root, top};
+use super::build::rows::{self, RowBuilder, root, top};
+use super::external::nat;
 use crate::compile::view::View;
 use crate::model::compiled::{Column, Facts, Fields, Gate, Kind, KubeFact, ObjectRef, RowKey, Table};
-use crate::model::io::{Config, DefaultUnderlay};
+use crate::model::config::{Config, DefaultUnderlay};
 
 pub(super) fn compile(view: &dyn View) -> Facts {
     let mut facts = Facts::default();
@@ -16,7 +17,7 @@ pub(super) fn compile(view: &dyn View) -> Facts {
     options(config, super::invalid_packets::are_dropped(view)).column("external_ids", ids).add(&mut facts);
     node_gate(view, &mut facts);
     super::meters::shared(view, &mut facts);
-    super::nat::external_config::compile(view, &mut facts);
+    nat::external_config::compile(view, &mut facts);
     let mut objects = vec![
         (Kind::Vpc, &config.cluster_router, object("Vpc", &view.config().cluster_router, json!({}))),
         (Kind::Subnet, &config.node_switch, join_subnet(config)),
@@ -182,7 +183,7 @@ mod tests {
         bench.transact(&[ovsdb::Operation::insert("NB_Global")
             .column("options", ovsdb::Value::string_map(before.iter().copied()))
             .build()]);
-        let leader = bench.start_with(crate::pipeline::Core::new(config, crate::compile::compile));
+        let leader = bench.start_with(crate::pipeline::Core::new(config));
         bench.elect(leader);
         bench.settle();
         bench

@@ -2,7 +2,8 @@
 
 use serde_json::json;
 
-use super::report::{self, invalid};
+use super::build::report::{self, invalid};
+use super::build::rows;
 use crate::compile::view::View;
 use crate::model::compiled::Facts;
 use crate::model::labels::Labels;
@@ -20,13 +21,7 @@ pub(super) fn compile(view: &dyn View, firewall: &HostFirewall, facts: &mut Fact
     let selector = Labels::from(&firewall.spec.node_selector);
     if !view.stores().list::<Node>().any(|node| selector.matches(&node.meta.labels)) {
         let own = report::reference(firewall);
-        super::rows::warning(
-            facts,
-            &own,
-            &firewall.meta.uid,
-            super::rows::NO_EFFECT,
-            "nodeSelector selects no node",
-        );
+        rows::warning(facts, &own, &firewall.meta.uid, rows::NO_EFFECT, "nodeSelector selects no node");
     }
     report::status(facts, firewall, &summary(&problems).map_or(Ok(()), invalid), json!({}));
 }

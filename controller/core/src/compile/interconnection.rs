@@ -10,8 +10,10 @@ use crds::keys;
 use ipnet::IpNet;
 use serde_json::json;
 
-use super::report::{self, Outcome, invalid};
-use super::{gateway_nodes, rows, steering};
+use super::build::report::{self, Outcome, invalid};
+use super::build::rows;
+use super::external::steering;
+use super::gateway_nodes;
 use crate::compile::view::View;
 use crate::model::compiled::{Column, Facts, Fields, Gate, Kind};
 use crate::model::links;
@@ -99,8 +101,7 @@ fn zone(view: &dyn View, settings: &ConfigMap) -> Outcome<Zone> {
         (1..=most).contains(&text.len())
             && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
     };
-    let mut zone = Zone::default();
-    zone.name = settings.get("az-name").unwrap_or_default().into();
+    let mut zone = Zone { name: settings.get("az-name").unwrap_or_default().into(), ..Zone::default() };
     if !is_name(&zone.name, 63) {
         return invalid("az-name must have 1 to 63 letters, digits, dashes, underscores or dots");
     }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::rows;
+use super::build::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 

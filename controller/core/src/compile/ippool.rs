@@ -7,7 +7,8 @@ use crds::{Count, names};
 use ovsdb::Value;
 use serde_json::json;
 
-use super::{routed, rows};
+use super::build::rows;
+use super::tenants::routed;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Keep, Kind, ObjectRef, RowKey, Table};
 use crate::model::projected::{IpPoolView, PoolUsage, Usage};

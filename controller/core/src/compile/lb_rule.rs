@@ -18,9 +18,9 @@ use crds::net::{self, DualIps};
 use crds::{LbRulePort, keys};
 use serde_json::json;
 
-use super::generated::{self, Generated};
-use super::nat;
-use super::report::{self, Outcome, conflict, invalid, problem};
+use super::build::generated::{self, Generated};
+use super::build::report::{self, Outcome, conflict, invalid, problem};
+use super::external::nat;
 use super::rule_balancer::{Probes, RuleBalancer};
 use crate::compile::lookup::lb_rules::{Port, Rule, attached_switches, router_vpc, serving};
 use crate::compile::view::View;
@@ -214,7 +214,7 @@ impl Rule<'_> {
             "metadata": { "labels": labels },
             "subsets": [{ "addresses": addresses, "ports": ports.collect::<Vec<_>>() }],
         });
-        generated.apply(facts, ObjectRef { kind: Kind::ENDPOINTS, ..self.service() }, body)
+        generated.apply(facts, ObjectRef { kind: Kind::Endpoints, ..self.service() }, body)
     }
 
     /// The backends that can be probed. The rule works without probes while a Vip has no address.

@@ -12,8 +12,7 @@
 use crds::scale::{SHARED_METER_MARK, SUBNETS_WITH_SHARED_METERS};
 use ovsdb::Value;
 
-use super::rows;
-pub use crate::compat::compile::copp_name;
+use super::build::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, RowKey, Table};
 
@@ -36,7 +35,7 @@ const CLASSES: [(&str, &[&str]); 3] = [
 ];
 
 /// The name of the `Copp` row of a switch or router.
-pub(crate) fn copp_row_name(table: Table, name: &str) -> String {
+pub fn copp_name(table: Table, name: &str) -> String {
     format!("{PREFIX}{}_{name}", if table == Table::LogicalRouter { "router" } else { "switch" })
 }
 
@@ -49,7 +48,7 @@ pub fn copp_meters(copp: &str) -> impl Iterator<Item = (&'static str, String)> {
 
 fn are_shared(view: &dyn View) -> bool {
     let first = || format!("{SHARED_PREFIX}0_{}", CLASSES[0].0);
-    view.stores().isolation().control_plane_rate > 0
+    view.config().isolation.control_plane_rate > 0
         && view.stores().has_many::<SUBNETS_WITH_SHARED_METERS>(Kind::Subnet, Table::Meter, first)
 }
 
@@ -58,7 +57,7 @@ pub(super) fn shared(view: &dyn View, facts: &mut Facts) {
     if !are_shared(view) {
         return;
     }
-    let rate = view.stores().isolation().control_plane_rate;
+    let rate = view.config().isolation.control_plane_rate;
     for set in 0..SHARED_SETS {
         for (class, _) in CLASSES {
             add(
@@ -79,20 +78,20 @@ pub(super) fn of_vpc(view: &dyn View, vpc: &str, table: Table, name: &str, facts
 }
 
 fn control_plane(view: &dyn View, table: Table, name: &str, facts: &mut Facts) {
-    let rate = view.stores().isolation().control_plane_rate;
+    let rate = view.config().isolation.control_plane_rate;
     for (class, _) in CLASSES.iter().filter(|_| rate > 0) {
-        add(&format!("{}_{class}", copp_row_name(table, name)), rate, rate, facts);
+        add(&format!("{}_{class}", copp_name(table, name)), rate, rate, facts);
     }
 }
 
 /// The meter of the ACL log of a `subnet` or `namespace`, if logs are limited.
 pub(super) fn log_name(view: &dyn View, kind: &str, name: &str) -> Option<String> {
-    (view.stores().isolation().control_plane_rate > 0).then(|| format!("{PREFIX}log_{kind}_{name}"))
+    (view.config().isolation.control_plane_rate > 0).then(|| format!("{PREFIX}log_{kind}_{name}"))
 }
 
 /// Adds that meter and returns its name.
 pub(super) fn log(view: &dyn View, kind: &str, name: &str, facts: &mut Facts) -> Option<String> {
-    let rate = view.stores().isolation().control_plane_rate;
+    let rate = view.config().isolation.control_plane_rate;
     log_name(view, kind, name).inspect(|meter| add(meter, rate, rate, facts))
 }
 

@@ -34,7 +34,6 @@
 //! | routed | the Subnets, IPPools, ACLs and DNS server of routed classes |
 //! | shared | address sets, load balancers and routing that other units need |
 //! | retained | port and IP object of a retained address |
-//! | other | a condition or event on objects of unsupported kinds |
 //!
 //! # What OVN costs
 //!
@@ -51,88 +50,65 @@
 //! - ovn-controller's work on one list of CIDRs is quadratic, so an ACL holds at most 512.
 //! - Egress ACLs use `apply-after-lb`; otherwise they would see the VIP instead of the backend.
 
-mod accepted_spec;
-mod acl;
-mod aliases;
 pub(crate) mod balancer;
-pub(crate) mod bandwidth;
-mod bgp_conf;
+pub(crate) mod build;
 mod capacity;
-mod cluster_dns;
 mod conntrack;
-mod coredns;
-mod corefile;
 pub(crate) mod dhcp;
-mod egress_ip;
-mod eip;
-pub(crate) mod gateway;
-mod generated;
+pub(crate) mod dns;
+pub(crate) mod external;
 pub(crate) mod globals;
 mod host_firewall;
 mod interconnection;
 mod invalid_packets;
 mod ip;
 mod ippool;
-mod layer2;
 mod lb_rule;
 mod lookup;
 pub mod meters;
-mod mtu;
 mod namespace;
-mod nat;
 mod node;
 pub(crate) mod orphans;
-mod other;
 pub(crate) mod own_node;
 mod pod;
 mod policies;
 pub(crate) mod previous_plugin;
 mod probe_sources;
 mod provider;
-mod quota;
-mod report;
 mod restored;
-mod restricted;
 mod retained;
 mod revocation;
-pub(crate) mod routed;
-mod router_addresses;
-pub(crate) mod rows;
 mod rule_balancer;
 mod security_group;
 mod selected;
 mod service;
-pub(crate) mod service_link;
 mod settings;
-mod steering;
 mod subnet;
-pub(crate) mod tenant_dns;
-mod tenant_network;
+pub(crate) mod tenants;
 #[cfg(test)]
 pub(crate) mod tests;
 pub(crate) mod view;
 pub(crate) mod vip;
-mod vip_egress;
 mod vlan;
 mod vpc;
-mod vpc_dns;
 
-pub use crate::compat::compile::{Compile, compile};
-pub use crate::compat::reader::View;
 pub use globals::unhonoured as unhonoured_options;
 pub(crate) use policies::{admin_policy, audit, domain_names, peer_sets, policy, policy_gaps};
 pub use subnet::gateway::listed as gateway_nodes;
 pub(crate) use subnet::{querier, u2o};
-pub(crate) use view::Compiler;
 pub(crate) use vpc::{bfd, routes};
 
+use self::build::{acl, rows};
+use self::dns::vpc_dns;
+use self::external::{bgp_conf, egress_ip, eip, gateway, nat, vip_egress};
+use self::tenants::{routed, service_link, tenant_network};
 use crate::model::compiled::{Facts, Kind};
 use crate::model::projected::{SharedUnit, UnitKey};
 use crate::model::validate::annotations;
 use crate::model::watched::Object;
 
 /// Compiles one unit. A unit whose object is gone has no facts.
-pub(crate) fn facts_of(view: &dyn view::View, key: &UnitKey) -> Facts {
+pub(crate) fn compile(view: &dyn view::View, key: &UnitKey) -> Facts {
     let mut facts = unit(view, key);
     if let Some(object) = key.object()
         && let Some((uid, warning)) = view.stores().annotation_warning(&object)
@@ -194,7 +170,6 @@ fn unit(view: &dyn view::View, key: &UnitKey) -> Facts {
             None => Facts::default(),
         },
         UnitKey::Shared(unit) => shared(view, unit),
-        UnitKey::Other(plural, namespace, name) => other::compile(view, plural, namespace, name),
     }
 }
 
@@ -228,7 +203,26 @@ fn object(view: &dyn view::View, found: &Object) -> Facts {
         Object::EgressIp(egress) => egress_ip::compile(view, egress, facts),
         Object::BgpConf(conf) => bgp_conf::compile(conf, facts),
         Object::EvpnConf(conf) => bgp_conf::evpn(conf, facts),
-        _ => {}
+        // These have a variant of `UnitKey`, or no unit.
+        Object::Pod(_)
+        | Object::Node(_)
+        | Object::Namespace(_)
+        | Object::Subnet(_)
+        | Object::Vpc(_)
+        | Object::Ip(_)
+        | Object::IpPool(_)
+        | Object::Vip(_)
+        | Object::ProviderNetwork(_)
+        | Object::OvnEip(_)
+        | Object::Vlan(_)
+        | Object::Nad(_)
+        | Object::Migration(_)
+        | Object::EndpointSlice(_)
+        | Object::Endpoints(_)
+        | Object::ServiceCidr(_)
+        | Object::ConfigMap(_)
+        | Object::Workload(..)
+        | Object::Machine(..) => {}
     }
     all
 }

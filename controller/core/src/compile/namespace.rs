@@ -5,7 +5,10 @@ use std::sync::Arc;
 
 use crds::keys;
 
-use super::{aliases, meters, policy, restricted, routed, rows};
+use super::build::rows;
+use super::external::router_addresses;
+use super::tenants::{aliases, restricted, routed};
+use super::{meters, policy};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 
@@ -15,7 +18,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let object = ObjectRef::cluster(Kind::Namespace, name.clone());
     restricted::check_namespace(view, &object, &namespace, &mut facts);
     aliases::publish(view, &object, &namespace, &mut facts);
-    super::router_addresses::record_namespace(view, &object, &namespace, &mut facts);
+    router_addresses::record_namespace(view, &object, &namespace, &mut facts);
     policy::isolate_refused(view, name, &mut facts);
     if view.stores().is_restricted(name) {
         meters::log(view, "namespace", name, &mut facts);

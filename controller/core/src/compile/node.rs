@@ -10,10 +10,12 @@ use crds::{keys, names};
 use ovsdb::Value;
 use serde_json::json;
 
-use super::{balancer, egress_ip, own_node, previous_plugin, probe_sources, rows};
+use super::build::rows;
+use super::external::egress_ip;
+use super::{balancer, own_node, previous_plugin, probe_sources};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
-use crate::model::io::Config;
+use crate::model::config::Config;
 use crate::model::projected::{Allocation, AllocationStatus, NodeView, Overlay, SubnetView};
 use crate::model::watched::StringMap;
 

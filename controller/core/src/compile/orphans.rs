@@ -3,8 +3,8 @@
 use crds::keys;
 use crds::service_link::VIP_PREFIX;
 
+use super::build::{report, rows};
 use super::service::sharing;
-use super::{report, rows};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind};
 use crate::model::owner::{GeneratedFor, first_vip, is_named_like_tenant_vpc};

@@ -12,11 +12,11 @@ use crds::net::{self, DualIps, Family};
 use crds::source_ports::{FIRST_CLIENT, FORWARDED, OWN, PRIVILEGED};
 use ipnet::IpNet;
 
-use super::acl::{self, Addresses, Direction, FAMILIES, Rule};
 use super::admin_policy::LAST;
+use super::build::acl::{self, Addresses, Direction, FAMILIES, Rule};
+use super::build::rows::{self, DEFAULT_TIER, RULE_OWNER};
+use super::external::steering;
 use super::policy::{DROP, NODE};
-use super::rows::{self, DEFAULT_TIER, RULE_OWNER};
-use super::steering;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, NODE_SET, RowKey, Table};
 use crate::model::links::{Link, UNUSUAL_NODE_PORT};

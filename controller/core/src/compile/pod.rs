@@ -12,19 +12,20 @@ use std::sync::Arc;
 use crds::{keys, names};
 use ovsdb::Value;
 
-use super::gateway::listed_eips;
+use super::build::rows;
+use super::external::egress_ip;
+use super::external::gateway::listed_eips;
+use super::external::{nat, steering};
 use super::lookup::gateways;
-use super::subnet::localnet::{self, Segment};
+use super::subnet::localnet::{self, PhysicalNetwork};
 use super::subnet::{acls, gateway};
-use super::{
-    conntrack, dhcp, nat, previous_plugin, restored, restricted, routed, rows, security_group, selected,
-    steering, u2o, vip,
-};
+use super::tenants::{restricted, routed};
+use super::{conntrack, dhcp, previous_plugin, restored, security_group, selected, u2o, vip};
 use crate::compile::view::View;
 use crate::model::compiled::{
     Column, EventFact, Facts, Fields, Gate, Gone, Keep, Kind, KubeFact, ObjectRef, RowKey, Table,
 };
-use crate::model::io::Config;
+use crate::model::config::Config;
 use crate::model::isolation::NOT_ADMITTED;
 use crate::model::port_options;
 use crate::model::projected::{
@@ -273,11 +274,11 @@ fn interface(
     if pod.terminating || subnet.invalid.is_some() || !own {
         return None;
     }
-    let segment = match (nic.ovn && !subnet.spec.vlan.is_empty())
-        .then(|| localnet::segment(view, &subnet.spec))
+    let physical = match (nic.ovn && !subnet.spec.vlan.is_empty())
+        .then(|| localnet::physical_network(view, &subnet.spec))
         .transpose()
     {
-        Ok(segment) => segment,
+        Ok(physical) => physical,
         Err(problem) => {
             rows::warning(
                 facts,
@@ -289,10 +290,10 @@ fn interface(
             return None;
         }
     };
-    if let Some(segment) = &segment {
-        localnet::check_node(view, segment, (object, pod), facts);
+    if let Some(physical) = &physical {
+        localnet::check_node(view, physical, (object, pod), facts);
     }
-    let fields = annotations(view, nic, &subnet, segment, &allocation, placed);
+    let fields = annotations(view, nic, &subnet, physical, &allocation, placed);
     rows::kube(facts, object, &pod.uid, Gate::Committed, fields);
     if nic.ovn
         && let Some(fields) = restored::network(view, nic.provider, &allocation.subnet, &subnet)
@@ -394,7 +395,7 @@ fn north_gateway(
     let text = nic.serving.requests.get(keys::NORTH_GATEWAY).map_or("", |text| text.trim());
     let default = nic.provider == keys::DEFAULT_PROVIDER && *subnet.spec.vpc == *view.config().cluster_router;
     let Some(hops) = port_options::north_gateway(text).ok().filter(|_| default) else { return 0 };
-    if let Some(hop) = hops.iter().find(|hop| super::egress_ip::hop::is_next_hop(view, *hop)) {
+    if let Some(hop) = hops.iter().find(|hop| egress_ip::hop::is_next_hop(view, *hop)) {
         let message =
             format!("annotation {} has no effect: {hop} belongs to an EgressIP", keys::NORTH_GATEWAY);
         rows::warning(facts, object, &nic.serving.uid, rows::NO_EFFECT, &message);
@@ -445,7 +446,7 @@ fn annotations(
     view: &dyn View,
     nic: &Nic<'_>,
     subnet: &SubnetView,
-    segment: Option<Segment>,
+    physical: Option<PhysicalNetwork>,
     allocation: &Allocation,
     placed: bool,
 ) -> Fields {
@@ -471,9 +472,9 @@ fn annotations(
         }
         values.insert(key(keys::POD_NIC_TYPE), kind);
     }
-    if let Some(segment) = segment {
-        values.insert(key(keys::PROVIDER_NETWORK), segment.network);
-        values.insert(key(keys::VLAN_ID), segment.tag.unwrap_or(0).to_string().into());
+    if let Some(physical) = physical {
+        values.insert(key(keys::PROVIDER_NETWORK), physical.network);
+        values.insert(key(keys::VLAN_ID), physical.tag.unwrap_or(0).to_string().into());
     }
     if let Some(machine) = nic.machine {
         values.insert(key(keys::VIRTUAL_MACHINE), machine.name.clone());

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use crds::net::{DualIps, Family};
 use crds::{keys, names};
 
-use super::rows;
+use super::build::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, ObjectRef, PREVIOUS_SET, Table};
 use crate::model::config::Config;

@@ -7,9 +7,9 @@ use std::net::IpAddr;
 
 use crds::names;
 
-use super::acl::Direction;
+use super::build::acl::Direction;
+use super::build::rows::{self, DEFAULT_TIER, RULE_OWNER};
 use super::policy::NODE;
-use super::rows::{self, DEFAULT_TIER, RULE_OWNER};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, RowKey, Table};
 use crate::model::projected::Allocation;

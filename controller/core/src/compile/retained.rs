@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crds::{keys, names};
 use ovsdb::Value;
 
-use super::rows;
+use super::build::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{Column, Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::projected::{Allocation, AllocationStatus, RetainedView};

@@ -7,8 +7,8 @@
 //! They exist only beside an ACL of a later tier, for two reasons. Each tier of a switch lowers the number of ports
 //! that a broadcast can reach, and OVN 25.03.0 never readmits a connection that passes the last tier.
 
-use super::acl;
-use super::rows::{self, DEFAULT_TIER};
+use super::build::acl;
+use super::build::rows::{self, DEFAULT_TIER};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, RowKey, Table};
 use crate::model::projected::SharedUnit;
@@ -34,7 +34,7 @@ pub(super) fn need_on_switch(subnet: &str, direction: acl::Direction, facts: &mu
 /// The unit of [`SharedUnit::Revocation`].
 pub(super) fn compile(view: &dyn View, subnet: &str, direction: &str, facts: &mut Facts) {
     // An invalid subnet keeps the ACLs that it has.
-    if view.subnet(subnet).is_some_and(|it| it.supported && it.invalid.is_none() && it.is_ovn()) {
+    if view.subnet(subnet).is_some_and(|it| it.has_switch()) {
         pass_to_tier(&RowKey::new(Table::LogicalSwitch, subnet), direction, DEFAULT_TIER, facts);
     }
 }

@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use ovsdb::Value;
 
+use crate::compile::balancer;
+use crate::compile::build::rows::{self, RULE_OWNER};
+use crate::compile::external::nat;
 use crate::compile::lookup::routers;
-use crate::compile::rows::{self, RULE_OWNER};
 use crate::compile::view::View;
-use crate::compile::{balancer, nat};
 use crate::model::compiled::{Column, EntryFact, Facts, Gone, MemberFact, RowKey, Table};
 use crate::model::projected::SharedUnit;
 use crate::model::watched::Protocol;

@@ -13,10 +13,10 @@ use crds::net::{self, Family};
 use crds::{SecurityGroupRule, keys, names};
 use serde_json::json;
 
-use super::acl::{self, Direction, FAMILIES};
-use super::report::{self, Outcome, conflict, found, invalid};
+use super::build::acl::{self, Direction, FAMILIES};
+use super::build::report::{self, Outcome, conflict, found, invalid};
+use super::build::rows::{self, DEFAULT_TIER};
 use super::revocation;
-use super::rows::{self, DEFAULT_TIER};
 use crate::compile::view::View;
 use crate::model::compiled::{EntryFact, Facts, Kind, ObjectRef, RowKey, SECURITY_GROUP, Table};
 use crate::model::cost;

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use crds::net::DualIps;
 
-use super::acl::Direction;
 use super::admin_policy::{self, Part};
-use super::{egress_ip, gateway, peer_sets, policy, revocation, rows, steering};
+use super::build::acl::Direction;
+use super::build::rows;
+use super::external::{egress_ip, gateway, steering};
+use super::{peer_sets, policy, revocation};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::isolation::OVER_BUDGET;
@@ -63,7 +65,7 @@ pub(super) fn join(
     for (target, port) in memberships.iter().filter(|(target, _)| target.selector.covers(provider)) {
         match &target.owner {
             Some(owner) if owner.kind == Kind::VpcEgressGateway => gateways.push(owner),
-            Some(owner) if owner.kind == Kind::EGRESS_IP => egress_ips.push(owner),
+            Some(owner) if owner.kind == Kind::EgressIp => egress_ips.push(owner),
             Some(owner) if owner.kind == Kind::NetworkPolicy && config.enable_np => {
                 let groups = policy::port_groups(view, owner);
                 facts.members.extend(groups.iter().map(|group| rows::member(&group.key, &allocation.port)));

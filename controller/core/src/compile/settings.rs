@@ -1,6 +1,6 @@
 //! Reports the added fields, and their annotations, that have no effect.
 
-use super::rows;
+use super::build::rows;
 use super::service::pools::Pool;
 use crate::compile::view::View;
 use crate::model::compiled::Facts;
@@ -18,11 +18,11 @@ pub(super) fn check(view: &dyn View, object: &Object, facts: &mut Facts) {
         Object::SecurityGroup(group) => warnings = of_names(&access::group_namespaces(group)),
         Object::EvpnConf(conf) => warnings = of_names(&access::evpn_vpcs(conf)),
         Object::BgpConf(conf) => {
-            let filters = route_filters::of(&conf.meta, &conf.spec.added.route_filters);
+            let filters = route_filters::of(&conf.meta, &conf.spec.route_filters);
             warnings.extend(filters.iter().filter_map(Setting::conflict));
             warnings.extend(of_names(&access::bgp_vpcs(conf)));
             warnings.extend(access::bgp_nodes(conf).conflict());
-            if conf.spec.added.password_secret_ref.is_some() && !conf.spec.password.is_empty() {
+            if conf.spec.password_secret_ref.is_some() && !conf.spec.password.is_empty() {
                 warnings.push("spec.password has no effect, because passwordSecretRef is set".into());
             }
         }
@@ -31,9 +31,9 @@ pub(super) fn check(view: &dyn View, object: &Object, facts: &mut Facts) {
             let bfd = &spec.bfd;
             warnings.extend(of_bfd(bfd.enabled, [bfd.min_rx, bfd.min_tx, bfd.multiplier]));
 
-            let filters = route_filters::of(&gateway.meta, &spec.added.route_filters);
+            let filters = route_filters::of(&gateway.meta, &spec.route_filters);
             warnings.extend(filters.iter().filter_map(Setting::conflict));
-            if spec.added.bgp_password_secret_ref.is_some() && !spec.bgp_speaker.password.is_empty() {
+            if spec.bgp_password_secret_ref.is_some() && !spec.bgp_speaker.password.is_empty() {
                 warnings.push(
                     "spec.bgpSpeaker.password has no effect, because bgpPasswordSecretRef is set".into(),
                 );
@@ -44,7 +44,7 @@ pub(super) fn check(view: &dyn View, object: &Object, facts: &mut Facts) {
             warnings.extend(of_bfd(bfd.enabled, [bfd.min_rx, bfd.min_tx, bfd.multiplier]));
         }
         Object::Vpc(vpc) => {
-            let mode = vpc.spec.added.access.vpc_namespaces.as_deref();
+            let mode = vpc.spec.access.vpc_namespaces.as_deref();
             if mode.is_some_and(|mode| mode.trim().eq_ignore_ascii_case("warn")) {
                 warnings.push(
                     "spec.access.vpcNamespaces has no effect: a Vpc's namespaces is always enforced".into(),

@@ -1,15 +1,15 @@
 //! What a compile function may read.
 
 use std::collections::BTreeSet;
-use std::panic::RefUnwindSafe;
+use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::model::compiled::{Facts, RowKey};
+use crate::model::compiled::RowKey;
 use crate::model::config::Config;
 use crate::model::projected::{
     Allocation, AllocationStatus, EipView, FailoverState, Interfaces, IpPoolView, NodeGate, NodeView,
-    Overlay, PodView, PoolUsage, ProviderView, RetainedView, Selecting, SubnetView, UnitKey, Usage, VipView,
-    VlanView, VmView, VpcView,
+    Overlay, PodView, PoolUsage, ProviderView, RetainedView, Selecting, SubnetView, Usage, VipView, VlanView,
+    VmView, VpcView,
 };
 use crate::stores::StoreReader;
 
@@ -30,9 +30,7 @@ pub(crate) trait View {
     /// The served overlay subnets of the default VPC, by name.
     fn overlays(&self) -> Arc<Vec<Overlay>>;
     /// At least those of [`View::overlays`] that contain an address of the node.
-    fn overlays_around(&self, _node: &str) -> Arc<Vec<Overlay>> {
-        self.overlays()
-    }
+    fn overlays_around(&self, node: &str) -> Arc<Vec<Overlay>>;
     /// The node addresses that private subnets allow.
     fn node_gate(&self) -> Arc<NodeGate>;
     /// The nodes that a selector chooses, by name; all nodes where a Vpc's BFD port has
@@ -53,13 +51,9 @@ pub(crate) trait View {
     /// The allocation of a port.
     fn lease(&self, port: &str) -> AllocationStatus;
     /// The port that has an address of a subnet. Every allocation there recompiles the reader.
-    fn holder(&self, _subnet: &str, _ip: std::net::IpAddr) -> Option<Arc<str>> {
-        None
-    }
+    fn holder(&self, subnet: &str, ip: IpAddr) -> Option<Arc<str>>;
     /// The IPPool that contains an address of a subnet, likewise.
-    fn pool_of(&self, _subnet: &str, _ip: std::net::IpAddr) -> Option<Arc<str>> {
-        None
-    }
+    fn pool_of(&self, subnet: &str, ip: IpAddr) -> Option<Arc<str>>;
     /// Usage of a subnet.
     fn usage(&self, subnet: &str) -> Arc<Usage>;
     /// The names of all nodes. Changes only when a node is added or deleted.
@@ -95,15 +89,8 @@ pub(crate) trait View {
     fn router_gateways(&self, subnet: &str) -> Option<Arc<str>>;
     /// The retained allocation of a port without a pod.
     fn kept(&self, port: &str) -> Option<Arc<RetainedView>>;
-    /// An object of an unsupported kind: its UID and whether its schema has conditions.
-    fn other(&self, plural: &'static str, namespace: &str, name: &str) -> Option<Arc<str>>;
     /// The object store and its indexes.
-    fn stores(&self) -> StoreReader<'_> {
-        StoreReader::empty()
-    }
+    fn stores(&self) -> StoreReader<'_>;
     /// Whether the northbound schema has that column.
     fn has_column(&self, table: &str, column: &str) -> bool;
 }
-
-/// A compile function.
-pub(crate) type Compiler = Arc<dyn Fn(&dyn View, &UnitKey) -> Facts + Send + Sync + RefUnwindSafe>;

@@ -15,9 +15,10 @@ use crds::keys;
 use ovsdb::Value;
 use serde_json::json;
 
+use super::build::report;
+use super::build::rows::{self, NO_EFFECT};
+use super::external::vip_egress;
 use super::lookup::lb_rules::has_switch;
-use super::rows::{self, NO_EFFECT};
-use super::{report, vip_egress};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Keep, Kind, ObjectRef, RowKey, Table};
 use crate::model::port_options::{self, PortVip};

@@ -3,7 +3,7 @@
 use sha2::{Digest, Sha256};
 
 /// The six bytes of a MAC address.
-pub type Mac = [u8; 6];
+pub(crate) type Mac = [u8; 6];
 
 /// Parses `aa:bb:cc:dd:ee:ff` (any case, `-` accepted as separator).
 pub fn parse(text: &str) -> Option<Mac> {
@@ -26,7 +26,7 @@ pub fn format(mac: Mac) -> String {
 }
 
 /// Only a unicast address can be a port's own (group bit clear, not all zero).
-pub fn is_usable(mac: Mac) -> bool {
+pub(crate) fn is_usable(mac: Mac) -> bool {
     mac[0] & 1 == 0 && mac != [0; 6]
 }
 
@@ -34,7 +34,7 @@ pub fn is_usable(mac: Mac) -> bool {
 ///
 /// It depends on the seed and the purpose, not on the order of calls, so a port that is compiled twice before
 /// its row exists gets the same MAC. `attempt` counts earlier collisions.
-pub fn draw(seed: u64, what: &[&str], attempt: u32) -> Mac {
+pub(crate) fn draw(seed: u64, what: &[&str], attempt: u32) -> Mac {
     let mut hash = Sha256::new();
     hash.update(seed.to_be_bytes());
     hash.update(attempt.to_be_bytes());

@@ -28,21 +28,12 @@ use layout::SubnetLayout;
 pub(crate) use prefixes::Prefix;
 use prefixes::Prefixes;
 pub use ranges::Ranges;
-pub use request::{Choice, Error, Family, PoolRequest, Request, entry_of, pool_request};
-pub use subnet::PoolSpec;
+pub(crate) use request::{Choice, PoolRequest, entry_of, pool_request};
+pub use request::{Error, Family, Request};
+pub(crate) use subnet::PoolSpec;
 use subnet::{Plan, SubnetPool};
 
-/// Always `None`: every pod annotation is implemented.
-#[doc(hidden)]
-pub fn unsupported(_: &crate::model::watched::StringMap) -> Option<Error> {
-    None
-}
-
-pub use crate::model::projected::{Allocation, Usage};
-
-/// The released name of [`Allocation`].
-#[doc(hidden)]
-pub use Allocation as Lease;
+pub(crate) use crate::model::projected::{Allocation, Usage};
 
 /// The pools and allocations of all subnets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -96,7 +87,7 @@ impl Ipam {
     }
 
     /// Removes a subnet and its allocations, and returns the affected ports.
-    pub fn remove_subnet(&mut self, name: &str) -> Vec<Arc<str>> {
+    pub(crate) fn remove_subnet(&mut self, name: &str) -> Vec<Arc<str>> {
         if self.subnets.remove(name).is_none() {
             return Vec::new();
         }
@@ -112,7 +103,7 @@ impl Ipam {
 
     /// Sets the named pools of a subnet, which must be disjoint. A change resets the reuse order of released
     /// addresses; every port keeps its allocation.
-    pub fn set_pools(&mut self, subnet: &str, pools: BTreeMap<Arc<str>, PoolSpec>) {
+    pub(crate) fn set_pools(&mut self, subnet: &str, pools: BTreeMap<Arc<str>, PoolSpec>) {
         if let Some(pool) = self.subnets.get_mut(subnet)
             && *pool.pools() != pools
         {
@@ -122,13 +113,13 @@ impl Ipam {
     }
 
     /// Counts and ranges of a named pool; zero for one that is not known.
-    pub fn pool_usage(&self, subnet: &str, pool: &str) -> Usage {
+    pub(crate) fn pool_usage(&self, subnet: &str, pool: &str) -> Usage {
         self.subnets.get(subnet).map(|s| s.pool_usage(pool)).unwrap_or_default()
     }
 
     /// The lowest free addresses that bring a pool up to `size` in each family, skipping other pools, `taken`
     /// and `avoid`. `None` if there are not enough.
-    pub fn choose_free(
+    pub(crate) fn choose_free(
         &self,
         subnet: &str,
         has: &Ranges,
@@ -140,17 +131,17 @@ impl Ipam {
     }
 
     /// Some ports with addresses of a named pool.
-    pub fn pool_holders(&self, subnet: &str, pool: &str, most: usize) -> Vec<Arc<str>> {
+    pub(crate) fn pool_holders(&self, subnet: &str, pool: &str, most: usize) -> Vec<Arc<str>> {
         self.subnets.get(subnet).map(|s| s.holders_in(pool, most)).unwrap_or_default()
     }
 
     /// Usage and some holders of those `ranges` that belong to no named pool.
-    pub fn usage_of(&self, subnet: &str, ranges: &Ranges, most: usize) -> (Usage, Vec<Arc<str>>) {
+    pub(crate) fn usage_of(&self, subnet: &str, ranges: &Ranges, most: usize) -> (Usage, Vec<Arc<str>>) {
         self.subnets.get(subnet).map(|s| s.usage_of(ranges, most)).unwrap_or_default()
     }
 
     /// The named pool that contains an address.
-    pub fn pool_of(&self, subnet: &str, ip: IpAddr) -> Option<&Arc<str>> {
+    pub(crate) fn pool_of(&self, subnet: &str, ip: IpAddr) -> Option<&Arc<str>> {
         self.subnets.get(subnet)?.pool_of(ip)
     }
 
@@ -160,19 +151,19 @@ impl Ipam {
     }
 
     /// The allocation's addresses that are gateways of its subnet.
-    pub fn gateways_of(&self, allocation: &Allocation) -> Vec<IpAddr> {
+    pub(crate) fn gateways_of(&self, allocation: &Allocation) -> Vec<IpAddr> {
         let pool = self.subnets.get(&allocation.subnet);
         pool.map(|pool| allocation.ips().filter(|ip| pool.is_gateway(*ip)).collect()).unwrap_or_default()
     }
 
     /// Whether a port holds the subnet's configured gateway address.
-    pub fn gateway_contested(&self, subnet: &str) -> bool {
+    pub(crate) fn gateway_contested(&self, subnet: &str) -> bool {
         self.subnets.get(subnet).is_some_and(SubnetPool::has_gateway_conflict)
     }
 
     /// Reserves the interim gateways that serve while a port holds the configured one, until the next change
     /// by [`Ipam::set_subnet`].
-    pub fn serve_gateways(&mut self, subnet: &str, gateways: &DualIps) {
+    pub(crate) fn serve_gateways(&mut self, subnet: &str, gateways: &DualIps) {
         if let Some(pool) = self.subnets.get_mut(subnet)
             && pool.serve(gateways)
         {
@@ -181,7 +172,7 @@ impl Ipam {
     }
 
     /// The MAC of the subnet's router port, which no port may have.
-    pub fn set_router_mac(&mut self, subnet: &str, mac: Option<mac::Mac>) {
+    pub(crate) fn set_router_mac(&mut self, subnet: &str, mac: Option<mac::Mac>) {
         if let Some(pool) = self.subnets.get_mut(subnet) {
             pool.set_router_mac(mac);
         }
@@ -192,7 +183,7 @@ impl Ipam {
     /// # Errors
     /// [`Error::NoSubnet`], [`Error::Conflict`] if another port has the address, [`Error::InvalidRequest`]
     /// for an invalid MAC.
-    pub fn restore(&mut self, allocation: &Allocation) -> Result<(), Error> {
+    pub(crate) fn restore(&mut self, allocation: &Allocation) -> Result<(), Error> {
         let pool = self
             .subnets
             .get(&allocation.subnet)
@@ -308,7 +299,12 @@ impl Ipam {
 
     /// Transfers addresses and MAC to another port. Does nothing if `from` has no allocation or `port` has
     /// one.
-    pub fn hand_to(&mut self, from: &str, port: &Arc<str>, owner: &Arc<str>) -> Option<Arc<Allocation>> {
+    pub(crate) fn hand_to(
+        &mut self,
+        from: &str,
+        port: &Arc<str>,
+        owner: &Arc<str>,
+    ) -> Option<Arc<Allocation>> {
         if self.allocations.contains_key(port) {
             return None;
         }
@@ -411,7 +407,7 @@ impl Ipam {
     }
 
     /// Subnets whose usage changed since the last call. Their failed requests may succeed now.
-    pub fn take_changed(&mut self) -> BTreeSet<Arc<str>> {
+    pub(crate) fn take_changed(&mut self) -> BTreeSet<Arc<str>> {
         std::mem::take(&mut self.changed)
     }
 }

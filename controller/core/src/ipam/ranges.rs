@@ -56,7 +56,7 @@ impl Ranges {
     }
 
     /// The lowest address that both have.
-    pub fn meets(&self, other: &Self) -> Option<IpAddr> {
+    pub(crate) fn meets(&self, other: &Self) -> Option<IpAddr> {
         [Family::V4, Family::V6]
             .into_iter()
             .find_map(|family| self.of(family).meets(other.of(family)).map(|n| family.address(n)))

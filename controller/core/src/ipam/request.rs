@@ -11,7 +11,6 @@ use crate::model::projected::Allocation;
 
 /// An address family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[allow(missing_docs)]
 pub enum Family {
     V4,
     V6,
@@ -47,7 +46,7 @@ impl Family {
 
 /// One entry of an address list: at most one address per family.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Choice {
+pub(crate) struct Choice {
     /// IPv4 address.
     pub v4: Option<Ipv4Addr>,
     /// IPv6 address.
@@ -83,12 +82,12 @@ pub struct Request {
     pub family: Option<Family>,
     /// The first of these that is free (annotation `ip_pool` with a list). Empty
     /// when the request is not of that kind.
-    pub choices: Vec<Choice>,
+    pub(crate) choices: Vec<Choice>,
     /// The named pools to allocate from, per subnet, in order of preference. A subnet without an entry uses
     /// the addresses outside its pools.
-    pub pools: BTreeMap<Arc<str>, Vec<Arc<str>>>,
+    pub(crate) pools: BTreeMap<Arc<str>, Vec<Arc<str>>>,
     /// Addresses that dynamic allocation skips, such as those of nodes. A static request is not affected.
-    pub avoid: Arc<BTreeSet<IpAddr>>,
+    pub(crate) avoid: Arc<BTreeSet<IpAddr>>,
 }
 
 impl Request {
@@ -98,7 +97,7 @@ impl Request {
     }
 
     /// Applies the annotations `ip_address`, `mac_address` and `ip_family`.
-    pub fn with_annotations(
+    pub(crate) fn with_annotations(
         mut self,
         ip_address: Option<&str>,
         mac_address: Option<&str>,
@@ -123,7 +122,7 @@ impl Request {
 
 impl Request {
     /// Reads a MAC address into the request; `source` is named in errors.
-    pub fn with_mac(mut self, source: &str, text: Option<&str>) -> Result<Self, Error> {
+    pub(crate) fn with_mac(mut self, source: &str, text: Option<&str>) -> Result<Self, Error> {
         if let Some(text) = text.map(str::trim).filter(|t| !t.is_empty()) {
             let mac = mac::parse(text).filter(|m| mac::is_usable(*m));
             self.mac = Some(mac.ok_or_else(|| {
@@ -162,7 +161,7 @@ pub(crate) fn choice(source: &str, text: &str) -> Result<Choice, Error> {
 
 /// The parsed `ip_pool` annotation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PoolRequest {
+pub(crate) enum PoolRequest {
     /// The name of an IPPool.
     Named(Arc<str>),
     /// Addresses, one entry for a pod.
@@ -175,7 +174,7 @@ pub enum PoolRequest {
 ///
 /// # Errors
 /// [`Error::InvalidRequest`].
-pub fn pool_request(text: &str) -> Result<PoolRequest, Error> {
+pub(crate) fn pool_request(text: &str) -> Result<PoolRequest, Error> {
     let entries = |separator: char| -> Result<Vec<Choice>, Error> {
         let parts = text.split(separator).map(str::trim).filter(|part| !part.is_empty());
         parts.map(|part| choice(keys::IP_POOL, part)).collect()
@@ -201,7 +200,7 @@ pub fn pool_request(text: &str) -> Result<PoolRequest, Error> {
 ///
 /// # Errors
 /// [`Error::InvalidRequest`] when the list is too short.
-pub fn entry_of(list: &[Choice], ordinal: u64) -> Result<Choice, Error> {
+pub(crate) fn entry_of(list: &[Choice], ordinal: u64) -> Result<Choice, Error> {
     let entry = usize::try_from(ordinal).ok().and_then(|at| list.get(at)).copied();
     entry.ok_or_else(|| {
         Error::InvalidRequest(format!(

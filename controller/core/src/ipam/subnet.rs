@@ -32,7 +32,7 @@ pub(crate) struct Plan {
 
 /// A named pool of a subnet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PoolSpec {
+pub(crate) struct PoolSpec {
     /// Its addresses.
     pub ranges: Ranges,
     /// The most addresses that may be allocated from it.

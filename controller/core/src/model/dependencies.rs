@@ -100,7 +100,6 @@ pub(crate) enum ReadKey {
     Standing(Arc<str>),
     RouterGateways(Arc<str>),
     Kept(Arc<str>),
-    Other(&'static str, Arc<str>, Arc<str>),
     /// [`crate::compile::view::View::has_column`]: the schema as a whole, which changes
     /// with the server's version only.
     Schema,
@@ -123,7 +122,6 @@ impl ReadKey {
             Self::OvnEip(name) => UnitKey::OvnEip(name.clone()),
             Self::Vlan(name) => UnitKey::Vlan(name.clone()),
             Self::Kept(port) => UnitKey::Kept(port.clone()),
-            Self::Other(plural, namespace, name) => UnitKey::Other(plural, namespace.clone(), name.clone()),
             Self::Store(StoreKey::Object(object)) => {
                 UnitKey::of(object).filter(|unit| matches!(unit, UnitKey::Object(_)))?
             }

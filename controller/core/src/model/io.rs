@@ -4,98 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ovsdb::{Operation, OperationResult, Replica, RowChange, Schema, TransactError};
-use serde::Serialize;
 
 use crate::model::compiled::{EventFact, Kind, ObjectRef};
-use crate::model::objects::Object;
-
-/// Validated settings from flags and environment. New ones go into [`super::config::Config`].
-#[derive(Clone, Debug, Default, Serialize)]
-#[allow(missing_docs)]
-pub struct Config {
-    /// `--cluster-router`.
-    pub cluster_router: Arc<str>,
-    /// `--node-switch` and its CIDR (dual string) and gateway (dual, maybe empty).
-    pub node_switch: Arc<str>,
-    pub node_switch_cidr: Arc<str>,
-    pub node_switch_gateway: Arc<str>,
-    /// `--default-ls`, CIDR, gateway, excludes.
-    pub default_ls: Arc<str>,
-    pub default_cidr: Arc<str>,
-    pub default_gateway: Arc<str>,
-    pub default_exclude_ips: Arc<str>,
-    /// `--default-gateway-check`.
-    pub default_gateway_check: bool,
-    /// `--external-gateway-switch`: the external network of `enableExternal`.
-    pub external_gateway_switch: Arc<str>,
-    /// `--external-gateway-net` and `--external-gateway-vlanid`: the physical network of
-    /// that switch where its Subnet names no Vlan.
-    pub external_gateway_net: Arc<str>,
-    pub external_gateway_vlan: u16,
-    /// `--external-gateway-config-ns`.
-    pub external_gateway_config_ns: Arc<str>,
-    /// `--enable-eip-snat`.
-    pub enable_eip_snat: bool,
-    /// The controller's namespace, which holds its settings and most generated workloads.
-    pub namespace: Arc<str>,
-    /// `--image`: the image of gateway pods.
-    pub image: Arc<str>,
-    /// `--bfd-min-tx`, `--bfd-min-rx`, in milliseconds, and `--detect-mult`.
-    pub bfd_min_tx: u32,
-    pub bfd_min_rx: u32,
-    pub bfd_detect_mult: u32,
-    /// `--service-cluster-ip-range` (dual string).
-    pub service_cluster_ip_range: Arc<str>,
-    /// `--network-type`.
-    pub network_type: Arc<str>,
-    /// `--pod-nic-type`.
-    pub pod_nic_type: Arc<str>,
-    /// `--enable-lb`.
-    pub enable_lb: bool,
-    /// Names of the default VPC's load balancers: TCP, UDP and SCTP, without and with session affinity.
-    pub cluster_load_balancers: [[Arc<str>; 3]; 2],
-    /// `--enable-ovn-lb-prefer-local`.
-    pub lb_prefer_local: bool,
-    /// `--enable-np`.
-    pub enable_np: bool,
-    /// `--np-enforcement=lax`.
-    pub np_lax: bool,
-    pub underlay: DefaultUnderlay,
-    /// `--enable-ecmp`.
-    pub enable_ecmp: bool,
-    /// `--keep-vm-ip`: a VM's ports are named after the VM and outlive its pods.
-    pub keep_vm_ip: bool,
-    /// `--ls-dnat-mod-dl-dst`, `--ls-ct-skip-dst-lport-ips`.
-    pub ls_dnat_mod_dl_dst: bool,
-    pub ls_ct_skip_dst_lport_ips: bool,
-    /// `--node-local-dns-ip`, comma list, may be empty.
-    pub node_local_dns_ip: Arc<str>,
-    /// `NB_Global options:northd-backoff-interval-ms`.
-    pub northd_backoff_ms: u32,
-    /// Seed of generated names and MACs: random in production, fixed in tests.
-    pub seed: u64,
-    /// This controller's version, for `NB_Global external_ids:kube-ovn-version`.
-    pub version: Arc<str>,
-}
-
-/// The physical network of the default subnet with `--network-type=vlan`.
-#[derive(Clone, Debug, Default, Serialize)]
-pub struct DefaultUnderlay {
-    /// `--default-provider-name`, also the provider of any Vlan that names none.
-    pub provider: Arc<str>,
-    /// `--default-interface-name`.
-    pub interface: Arc<str>,
-    /// `--default-exchange-link-name`.
-    pub exchange_link_name: bool,
-    /// `--default-vlan-name`.
-    pub vlan: Arc<str>,
-    /// `--default-vlan-id`.
-    pub vlan_id: u16,
-    /// `--default-logical-gateway`.
-    pub logical_gateway: bool,
-    /// `--default-u2o-interconnection`.
-    pub u2o: bool,
-}
+use crate::model::watched::Object;
 
 /// The gateway nodes that do not answer probes.
 pub type UnreachableNodes = Arc<BTreeSet<Arc<str>>>;
@@ -109,6 +20,9 @@ pub enum Input {
     Deleted(ObjectRef),
     /// A watch (re)listed: exactly these objects exist; all others of the kind are gone.
     Listed(Kind, Vec<Object>),
+    /// In place of a kind's first list: it cannot be listed. The pipeline starts without it, and keeps the rows that may
+    /// belong to its objects.
+    Unreadable(Kind),
     /// The database session is connected and loaded (first time or after a resync).
     NbLoaded {
         /// Replica after the load.

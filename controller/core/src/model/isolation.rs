@@ -25,7 +25,6 @@ pub(crate) fn has_pod_security(labels: &StringMap) -> bool {
 
 /// The controller's settings. A limit of 0 is none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Isolation {
     /// `--admission-policies`: the cluster has the chart's ValidatingAdmissionPolicies.
     pub admission_policies: bool,

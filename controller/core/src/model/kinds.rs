@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use ipnet::IpNet;
-use serde_json::Value;
 
 use super::decode::{BadObject, Decoder, Raw};
 use super::resource::{
@@ -11,20 +10,19 @@ use super::resource::{
     admin_policy, builtin, crd,
 };
 use super::watched::{
-    self, AdminPolicy, ConfigMap, Custom, Endpoints, Ip, IpPool, IptablesDnatRule, IptablesEip,
-    IptablesFipRule, IptablesSnatRule, Meta, Migration, Nad, Namespace, Node, Other, OvnDnatRule, OvnEip,
-    OvnFip, OvnSnatRule, Parsed, Payload, Pod, PolicySpec, ProviderNetwork, QosPolicy, RouterLbRule,
-    SecurityGroup, ServiceSpec, Subnet, SwitchLbRule, Vip, Vlan, Vm, Vpc, VpcDns, VpcEgressGateway,
-    VpcNatGateway, Workload,
+    AdminPolicy, ConfigMap, Endpoints, Ip, IpPool, IptablesDnatRule, IptablesEip, IptablesFipRule,
+    IptablesSnatRule, Meta, Migration, Nad, Namespace, Node, OvnDnatRule, OvnEip, OvnFip, OvnSnatRule,
+    Parsed, Payload, Pod, PolicySpec, ProviderNetwork, QosPolicy, RouterLbRule, SecurityGroup, ServiceSpec,
+    Subnet, SwitchLbRule, Vip, Vlan, Vm, Vpc, VpcDns, VpcEgressGateway, VpcNatGateway, Workload,
 };
 
 /// The payload of exactly one kind.
-pub(crate) trait HasKind {
+pub trait HasKind {
     const KIND: Kind;
 }
 
 /// A payload that a variant of [`Object`] holds.
-pub(crate) trait Typed: HasKind + Sized {
+pub trait Typed: HasKind + Sized {
     fn of(object: &Object) -> Option<&Arc<Self>>;
 }
 
@@ -32,45 +30,47 @@ macro_rules! kinds {
     (
         typed { $($kind:ident($payload:ty, $decode:ident) = $resource:expr;)* }
         shared { $($sharer:ident($variant:ident, $decode_shared:ident) = $shared_resource:expr;)* }
-        by_name { $($constant:ident = $named:ident;)* }
+        custom { $($named:ident($spec:ident, $status:ident);)* }
     ) => {
+        /// The payloads of the kinds under `custom`.
+        pub(crate) mod custom {
+            use crate::model::watched::Custom;
+
+            $(pub(crate) type $named = Custom<crds::$spec, crds::$status>;)*
+        }
+
         /// A kind of Kubernetes object.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize)]
-        #[allow(missing_docs)]
         pub enum Kind {
             $($kind,)*
             $($sharer,)*
-            /// Any other kind, by plural name.
-            Other(&'static str),
+            $($named,)*
+            /// Weir watches only those that it generates.
+            Endpoints,
         }
 
         impl Kind {
-            /// Every kind except [`Kind::Other`].
-            pub(crate) const ALL: &[Kind] = &[$(Kind::$kind,)* $(Kind::$sharer,)*];
-
-            $(pub(crate) const $constant: Self = Self::Other(<crds::$named as crds::Kind>::INFO.plural);)*
-
-            /// The implemented kinds of kubeovn.io that are a [`Kind::Other`].
-            pub const EXTENSIONS: &[Self] = &[$(Self::$constant),*];
+            /// The kinds that must be listed before anything is compiled: all except [`Kind::Endpoints`].
+            pub const NEEDED: &[Kind] = &[$(Kind::$kind,)* $(Kind::$sharer,)* $(Kind::$named,)*];
         }
 
         impl Resource {
-            /// The API resource of a kind; `None` for a plural name that kubeovn.io does not have.
-            pub fn of(kind: Kind) -> Option<Self> {
+            /// The API resource of a kind.
+            pub fn of(kind: Kind) -> Self {
                 let resource = match kind {
                     $(Kind::$kind => $resource,)*
                     $(Kind::$sharer => $shared_resource,)*
-                    Kind::ENDPOINTS => builtin(CORE, "endpoints", "Endpoints").no_status().optional(),
-                    Kind::Other(plural) => Self::custom(crds::KINDS.iter().find(|info| info.plural == plural)?),
+                    $(Kind::$named => crd::<crds::$named>(),)*
+                    Kind::Endpoints => builtin(CORE, "endpoints", "Endpoints").no_status().optional(),
                 };
-                Some(Self { kind, ..resource })
+                Self { kind, ..resource }
             }
         }
 
         /// Any watched object.
         #[derive(Clone, Debug, PartialEq)]
-        pub(crate) enum Object {
-            $($named(Arc<watched::$named>),)*
+        pub enum Object {
+            $($named(Arc<custom::$named>),)*
             $($kind(Arc<$payload>),)*
             /// [`Kind::StatefulSet`] or [`Kind::Deployment`].
             Workload(Kind, Arc<Workload>),
@@ -78,17 +78,17 @@ macro_rules! kinds {
             Machine(Kind, Arc<Vm>),
             /// One of [`Kind::ADMIN_POLICIES`].
             AdminPolicy(Kind, Arc<AdminPolicy>),
-            Other(&'static str, Arc<Other>),
+            Endpoints(Arc<Parsed<()>>),
         }
 
         impl Object {
             /// The object's kind.
-            pub(crate) fn kind(&self) -> Kind {
+            pub fn kind(&self) -> Kind {
                 match self {
                     $(Self::$kind(_) => Kind::$kind,)*
-                    $(Self::$named(_) => Kind::$constant,)*
+                    $(Self::$named(_) => Kind::$named,)*
                     Self::Workload(kind, _) | Self::Machine(kind, _) | Self::AdminPolicy(kind, _) => *kind,
-                    Self::Other(plural, _) => Kind::Other(plural),
+                    Self::Endpoints(_) => Kind::Endpoints,
                 }
             }
 
@@ -99,7 +99,7 @@ macro_rules! kinds {
                     Self::Workload(_, object) => &**object,
                     Self::Machine(_, object) => &**object,
                     Self::AdminPolicy(_, object) => &**object,
-                    Self::Other(_, object) => &**object,
+                    Self::Endpoints(object) => &**object,
                 }
             }
 
@@ -114,39 +114,26 @@ macro_rules! kinds {
                 }
             }
 
-            /// An object of one of the [`Kind::EXTENSIONS`], from the parts that its released form carries.
-            pub(crate) fn from_untyped(kind: Kind, object: Custom<Value, Value>) -> Option<Self> {
-                let Custom { meta, spec, status, unknown_fields } = object;
-                match kind {
-                    $(Kind::$constant => {
-                        let spec = serde_json::from_value(spec).ok()?;
-                        let status = serde_json::from_value(status).ok()?;
-                        Some(Self::$named(Arc::new(Custom { meta, spec, status, unknown_fields })))
-                    })*
-                    _ => None,
-                }
-            }
-
             pub(super) fn decode(decoder: &mut Decoder, meta: Meta, raw: &Raw<'_>) -> Result<Self, BadObject> {
                 Ok(match raw.kind {
                     $(Kind::$kind => Self::$kind(Arc::new(decoder.$decode(meta, raw)?)),)*
                     $(Kind::$sharer => Self::$variant(raw.kind, Arc::new(decoder.$decode_shared(meta, raw)?)),)*
-                    $(Kind::$constant => Self::$named(Arc::new(decoder.custom(meta, raw)?)),)*
-                    Kind::Other(plural) => Self::Other(plural, Arc::new(decoder.other(plural, meta, raw)?)),
+                    $(Kind::$named => Self::$named(Arc::new(decoder.custom(meta, raw)?)),)*
+                    Kind::Endpoints => Self::Endpoints(Arc::new(Parsed { meta, spec: Arc::default() })),
                 })
             }
         }
 
-        kinds!(@payloads $($payload, $kind, $kind;)* $(watched::$named, $named, $constant;)*);
+        kinds!(@payloads $($payload, $kind;)* $(custom::$named, $named;)*);
     };
-    (@payloads $($payload:ty, $variant:ident, $kind:ident;)*) => {
+    (@payloads $($payload:ty, $kind:ident;)*) => {
         $(impl HasKind for $payload {
             const KIND: Kind = Kind::$kind;
         }
 
         impl Typed for $payload {
             fn of(object: &Object) -> Option<&Arc<Self>> {
-                if let Object::$variant(payload) = object { Some(payload) } else { None }
+                if let Object::$kind(payload) = object { Some(payload) } else { None }
             }
         })*
     };
@@ -207,33 +194,25 @@ kinds! {
         ClusterNetworkPolicy(AdminPolicy, admin_policy) =
             admin_policy(POLICY_ALPHA2, "clusternetworkpolicies", "ClusterNetworkPolicy");
     }
-    // New kinds go here. Constant of Kind = name of the type in `crds` and in `watched`, and of the variant of Object;
-    by_name {
-        TENANT_NETWORK = TenantNetwork;
-        TENANT_CLASS = TenantNetworkClass;
-        DNS_NAME_RESOLVER = DnsNameResolver;
-        HOST_FIREWALL = HostFirewall;
-        BGP_CONF = BgpConf;
-        EVPN_CONF = EvpnConf;
-        EGRESS_IP = EgressIp;
+    // A new kind of kubeovn.io goes here: Kind(spec, status), with their names in `crds`.
+    custom {
+        BgpConf(BgpConfSpec, NoStatus);
+        DnsNameResolver(DnsNameResolverSpec, DnsNameResolverStatus);
+        EgressIp(EgressIpSpec, EgressIpStatus);
+        EvpnConf(EvpnConfSpec, NoStatus);
+        HostFirewall(HostFirewallSpec, HostFirewallStatus);
+        TenantNetworkClass(TenantNetworkClassSpec, TenantNetworkClassStatus);
+        TenantNetwork(TenantNetworkSpec, TenantNetworkStatus);
     }
 }
 
 impl Kind {
-    /// The Endpoints objects that Weir generates.
-    pub(crate) const ENDPOINTS: Self = Self::Other("endpoints");
-
     /// Whether it decides which networks a namespace's pods get.
     pub(crate) fn is_tenant_kind(self) -> bool {
-        [Self::TENANT_NETWORK, Self::TENANT_CLASS].contains(&self)
-    }
-
-    /// Whether Weir only reports that it does not implement this kind.
-    pub(crate) fn is_unsupported(self) -> bool {
-        matches!(self, Self::Other(_)) && self != Self::ENDPOINTS && !Self::EXTENSIONS.contains(&self)
+        matches!(self, Self::TenantNetwork | Self::TenantNetworkClass)
     }
 
     /// The kinds of policy.networking.k8s.io.
-    pub const ADMIN_POLICIES: [Self; 3] =
+    pub(crate) const ADMIN_POLICIES: [Self; 3] =
         [Self::AdminNetworkPolicy, Self::BaselineAdminNetworkPolicy, Self::ClusterNetworkPolicy];
 }

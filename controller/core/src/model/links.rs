@@ -270,7 +270,7 @@ pub(crate) fn of(object: &Object) -> Vec<Link> {
             links.extend(map.get(COREFILE).map(|_| Link::ClusterDns))
         }
         Object::Vpc(vpc) => {
-            let dns = vpc.spec.added.service_link.as_ref().and_then(|link| link.dns.as_ref());
+            let dns = vpc.spec.service_link.as_ref().and_then(|link| link.dns.as_ref());
             links.extend(dns.filter(|dns| !dns.addresses.is_empty()).map(|_| Link::OwnNameservers));
             links.extend(may_route_one_way(&vpc.spec).then_some(Link::OneWayRoutes));
         }

@@ -2,7 +2,7 @@
 
 pub(crate) mod block_list;
 pub(crate) mod capacity;
-pub(crate) mod compiled;
+pub mod compiled;
 pub mod config;
 pub(crate) mod cost;
 pub mod decode;
@@ -11,7 +11,7 @@ pub(crate) mod egress_ip;
 pub(crate) mod host_addresses;
 pub mod io;
 pub mod isolation;
-pub(crate) mod kinds;
+pub mod kinds;
 pub(crate) mod labels;
 pub(crate) mod links;
 pub(crate) mod owner;
@@ -22,11 +22,9 @@ pub mod resource;
 pub(crate) mod review;
 pub(crate) mod selector;
 pub(crate) mod settings;
-pub mod strings;
-pub mod update;
+pub(crate) mod strings;
 pub mod validate;
 pub mod verify;
-pub(crate) mod watched;
+pub mod watched;
 
-pub use crate::compat::{datapath, facts, keys, objects, view};
 pub use compiled::monitored_tables;

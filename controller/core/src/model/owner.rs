@@ -27,7 +27,7 @@ impl<'a> GeneratedFor<'a> {
     pub(crate) fn of(object: &'a Meta) -> Option<Self> {
         let text = object.annotations.get(keys::GENERATED_FOR).filter(|_| object.namespace.is_empty())?;
         let [kind, namespace, name, uid] = text.split('/').collect::<Vec<_>>()[..] else { return None };
-        let kind = [Kind::Service, Kind::TENANT_NETWORK].into_iter().find(|it| kind_name(*it) == kind)?;
+        let kind = [Kind::Service, Kind::TenantNetwork].into_iter().find(|it| kind_name(*it) == kind)?;
         Some(Self { kind, namespace, name, uid })
     }
 
@@ -59,7 +59,7 @@ pub(crate) fn first_vip(second: &str) -> Option<&str> {
 }
 
 fn kind_name(kind: Kind) -> &'static str {
-    Resource::of(kind).map_or("", |resource| resource.name)
+    Resource::of(kind).name
 }
 
 impl fmt::Display for GeneratedFor<'_> {

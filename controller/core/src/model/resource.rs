@@ -20,7 +20,7 @@ const KUBE_OVN: Group = ("/apis/kubeovn.io/v1", crds::API_VERSION);
 
 /// Which refusals of the API server count as an empty list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Presence {
+pub(crate) enum Presence {
     /// None: the controller waits for the kind.
     Required,
     /// Only 404. These objects retain IPs, so missing RBAC must not look as if there were none.
@@ -47,18 +47,23 @@ pub struct Resource {
     /// Status is written through the subresource.
     pub status_subresource: bool,
     /// Whether the cluster must serve it.
-    pub presence: Presence,
+    pub(crate) presence: Presence,
 }
 
 /// A required, namespaced kind with a status subresource.
 pub(super) fn builtin((base, api_version): Group, plural: &'static str, name: &'static str) -> Resource {
-    let (kind, presence) = (Kind::Other(plural), Presence::Required);
+    // `Resource::of` sets the kind.
+    let (kind, presence) = (Kind::Pod, Presence::Required);
     Resource { kind, base, plural, api_version, name, namespaced: true, status_subresource: true, presence }
 }
 
 /// An optional kind of kubeovn.io.
 pub(super) fn crd<K: crds::Kind>() -> Resource {
-    Resource::custom(&K::INFO)
+    Resource {
+        namespaced: K::INFO.scope == crds::Scope::Namespaced,
+        status_subresource: K::INFO.has_status_subresource,
+        ..builtin(KUBE_OVN, K::INFO.plural, K::INFO.kind).optional()
+    }
 }
 
 /// A kind of policy.networking.k8s.io.
@@ -67,14 +72,6 @@ pub(super) fn admin_policy(group: Group, plural: &'static str, name: &'static st
 }
 
 impl Resource {
-    pub(super) fn custom(info: &crds::KindInfo) -> Self {
-        Self {
-            namespaced: info.scope == crds::Scope::Namespaced,
-            status_subresource: info.has_status_subresource,
-            ..builtin(KUBE_OVN, info.plural, info.kind).optional()
-        }
-    }
-
     pub(super) fn cluster_scoped(self) -> Self {
         Self { namespaced: false, ..self }
     }
@@ -118,16 +115,9 @@ impl Resource {
         (self.base == KUBEVIRT.0).then_some(self.base)
     }
 
-    /// Every kind that the controller watches, including the unimplemented ones of kubeovn.io.
+    /// Every kind that the controller watches.
     pub fn watched() -> Vec<Self> {
-        let mut all: Vec<Self> = Kind::ALL.iter().filter_map(|kind| Self::of(*kind)).collect();
-        all.extend(Self::of(Kind::ENDPOINTS));
-        for info in crds::KINDS.iter() {
-            if !all.iter().any(|resource| resource.plural == info.plural) {
-                all.push(Self::custom(info));
-            }
-        }
-        all
+        Kind::NEEDED.iter().copied().chain([Kind::Endpoints]).map(Self::of).collect()
     }
 
     /// The kind as users write it (plural, lower case); accepts singular and kind
@@ -163,18 +153,17 @@ impl Resource {
 impl Kind {
     /// The plural name in URLs.
     pub fn plural(self) -> &'static str {
-        Resource::of(self).map_or("unknown", |resource| resource.plural)
+        Resource::of(self).plural
     }
 
     /// Whether rows or addresses may depend on objects of this kind although it is [`Presence::Optional`].
     pub fn holds_state(self) -> bool {
-        Self::EXTENSIONS.contains(&self)
-            || !(matches!(self, Self::Other(_) | Self::ServiceCidr) || Self::ADMIN_POLICIES.contains(&self))
+        !matches!(self, Self::Endpoints | Self::ServiceCidr) && !Self::ADMIN_POLICIES.contains(&self)
     }
 
     /// Whether the kind belongs to kubeovn.io.
     pub(crate) fn is_custom(self) -> bool {
-        Resource::of(self).is_some_and(|resource| resource.base == KUBE_OVN.0)
+        Resource::of(self).base == KUBE_OVN.0
     }
 }
 
@@ -184,17 +173,16 @@ mod tests {
 
     #[test]
     fn paths() {
-        let pod = Resource::of(Kind::Pod).unwrap();
+        let pod = Resource::of(Kind::Pod);
         assert_eq!(pod.collection(), "/api/v1/pods");
         assert_eq!(pod.object(&ObjectRef::namespaced(Kind::Pod, "a", "b")), "/api/v1/namespaces/a/pods/b");
-        let ip = Resource::of(Kind::Ip).unwrap();
+        let ip = Resource::of(Kind::Ip);
         assert_eq!(ip.object(&ObjectRef::cluster(Kind::Ip, "b.a")), "/apis/kubeovn.io/v1/ips/b.a");
-        assert!(Resource::of(Kind::Other("cows")).is_none());
     }
 
     #[test]
     fn missing_rbac_is_not_an_empty_list_of_workloads() {
-        let absent = |kind| [403, 404, 500].map(|code| Resource::of(kind).unwrap().means_absent(code));
+        let absent = |kind| [403, 404, 500].map(|code| Resource::of(kind).means_absent(code));
         assert_eq!(absent(Kind::Subnet), [false, false, false]);
         assert_eq!(absent(Kind::StatefulSet), [false, true, false]);
         assert_eq!(absent(Kind::Vip), [true, true, false]);
@@ -205,7 +193,7 @@ mod tests {
         let watched = Resource::watched();
         assert_eq!(watched.len(), crds::KINDS.len() + 18);
         for resource in &watched {
-            assert_eq!(Resource::of(resource.kind).as_ref(), Some(resource));
+            assert_eq!(Resource::of(resource.kind), *resource);
             assert_eq!(Resource::find(resource.name).as_ref(), Some(resource));
         }
     }

@@ -23,7 +23,6 @@ pub(crate) struct Finding {
 
 /// An object, or a label of one, that the controller has not seen. Its watch may lag.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Missing {
     /// The object.
     pub object: ObjectRef,

@@ -98,7 +98,7 @@ impl StringMap {
     }
 
     /// With the keys of another map that this one lacks.
-    pub fn with_missing_of(&self, other: &Self) -> Self {
+    pub(crate) fn with_missing_of(&self, other: &Self) -> Self {
         // Of two pairs with one key the later counts.
         other.0.iter().chain(&*self.0).cloned().collect()
     }
@@ -161,19 +161,19 @@ impl<'de> Deserialize<'de> for StringMap {
 
 /// An intern table. It is cleared when it reaches `most` values, so that unique values do not accumulate.
 #[derive(Debug)]
-pub struct Shared<T: Hash + Eq> {
+pub(crate) struct Shared<T: Hash + Eq> {
     known: HashSet<T>,
     most: usize,
 }
 
 impl<T: Hash + Eq + Clone> Shared<T> {
     /// A table of at most `most` values.
-    pub fn new(most: usize) -> Self {
+    pub(crate) fn new(most: usize) -> Self {
         Self { known: HashSet::new(), most }
     }
 
     /// The interned copy of a borrowed value.
-    pub fn get<Q>(&mut self, value: &Q) -> T
+    pub(crate) fn get<Q>(&mut self, value: &Q) -> T
     where
         T: Borrow<Q> + for<'a> From<&'a Q>,
         Q: Hash + Eq + ?Sized,
@@ -185,7 +185,7 @@ impl<T: Hash + Eq + Clone> Shared<T> {
     }
 
     /// The interned copy of an owned value.
-    pub fn one(&mut self, value: T) -> T {
+    pub(crate) fn one(&mut self, value: T) -> T {
         match self.known.get(&value) {
             Some(known) => known.clone(),
             None => self.keep(value),

@@ -10,9 +10,9 @@ use crds::net::Family;
 
 use super::history::History;
 use super::parties::Party;
-use crate::compile::rows::DEFAULT_TIER;
-use crate::compile::service_link::dns::peers::ClusterDns;
-use crate::compile::service_link::shared_ports::{Coverage, SharedPort};
+use crate::compile::build::rows::DEFAULT_TIER;
+use crate::compile::tenants::service_link::dns::peers::ClusterDns;
+use crate::compile::tenants::service_link::shared_ports::{Coverage, SharedPort};
 use crate::compile::{admin_policy, domain_names, own_node, policy};
 use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::resource::Resource;
@@ -133,7 +133,7 @@ impl Seen<'_> {
     fn of_admin_policy(&self, object: &ObjectRef, spec: &AdminSpec) -> Option<Candidate> {
         let rules = if self.egress { &spec.egress } else { &spec.ingress };
         let rule = rules.iter().find(|rule| self.matches(&rule.traffic, rule.action))?;
-        let name = Rule::new(Resource::of(object.kind)?.name, &object.name, Some(rule.index));
+        let name = Rule::new(Resource::of(object.kind).name, &object.name, Some(rule.index));
         Some((admin_policy::rank(spec, rule), rule.action, name))
     }
 

@@ -9,9 +9,9 @@ use ipnet::IpNet;
 use super::Core;
 use super::audit::Seen;
 use super::parties::Party;
-use crate::compile::service_link::dns::peers::ClusterDns;
-use crate::compile::service_link::far_end;
-use crate::compile::tenant_dns;
+use crate::compile::dns::tenant_dns;
+use crate::compile::tenants::service_link::dns::peers::ClusterDns;
+use crate::compile::tenants::service_link::far_end;
 use crate::model::compiled::Kind;
 use crate::model::watched::{Node, Pod, Protocol};
 use crate::reconcile::engine;
@@ -32,10 +32,12 @@ fn has_too_many_labels(party: &Party<'_>) -> bool {
 }
 
 fn end(ip: IpAddr, party: &Party<'_>) -> End {
-    let mut end = End::default();
-    end.address = ip.to_string();
-    end.forgotten = party.forgotten;
-    end.node = party.node.map(|node| node.meta.name.to_string()).unwrap_or_default();
+    let mut end = End {
+        address: ip.to_string(),
+        forgotten: party.forgotten,
+        node: party.node.map(|node| node.meta.name.to_string()).unwrap_or_default(),
+        ..End::default()
+    };
     if let Some(Pod { meta, .. }) = party.pod.map(Arc::as_ref) {
         let owner = meta.owners.first().map(|owner| (&*owner.kind, &*owner.name));
         end.workload =

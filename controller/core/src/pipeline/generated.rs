@@ -69,7 +69,7 @@ impl Core {
 
         let body = as_stored(&fact.object, body, old.as_ref());
         let object = Decoder::new(fact.object.kind).decode(&body.to_string()).ok()?;
-        self.world.insert(self.unix_s, object.0);
+        self.world.insert(self.unix_s, object);
         Some(fact.object)
     }
 }

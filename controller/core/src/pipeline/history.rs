@@ -45,7 +45,7 @@ pub(super) struct History {
 impl History {
     /// Notes what a change removes, before the world applies it.
     pub(super) fn before(&mut self, world: &World, change: &Change, now: i64) {
-        if ![Kind::Pod, Kind::DNS_NAME_RESOLVER].contains(&change.object.kind) {
+        if ![Kind::Pod, Kind::DnsNameResolver].contains(&change.object.kind) {
             return;
         }
         match (world.object(&change.object), &change.new) {

@@ -7,10 +7,10 @@ use ovsdb::RowChange;
 
 use super::Core;
 use super::pacing::{Bill, Change};
-use crate::compile::routed::shared::CONNECTED_SETS;
+use crate::compile::tenants::routed::shared::CONNECTED_SETS;
 use crate::model::compiled::{Kind, RowKey, Table};
 use crate::reconcile::commit;
-use crate::world::switch_ports;
+use crate::world::addresses::switch_ports;
 
 /// The most waiting changes that one input releases.
 const RELEASES: usize = 32;
@@ -55,7 +55,7 @@ impl Core {
         self.spent = bill.as_ref().map(|_| 0);
         self.settle(now_ms, self.unix_s);
         if let Some((bill, flows)) = bill.zip(self.spent) {
-            self.pacer.charge(now_ms, bill, flows, self.world.stores().isolation().namespace_change_rate);
+            self.pacer.charge(now_ms, bill, flows, self.world.config().isolation.namespace_change_rate);
         }
     }
 

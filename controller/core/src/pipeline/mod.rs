@@ -21,15 +21,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::compile::balancer::PASSES_FIRST_PACKET;
-use crate::compile::{Compiler, policy};
+use crate::compile::{compile, policy};
 use crate::model::compiled::{EventFact, Facts, Fields, Keep, Kind, ObjectRef, RowKey, Table};
 use crate::model::config::Config;
 use crate::model::dependencies::ReadKey;
 use crate::model::io::{Input, Output};
-use crate::model::isolation::{Isolation, NOT_ADMITTED, OVER_BUDGET, RESTRICTED};
+use crate::model::isolation::{NOT_ADMITTED, OVER_BUDGET, RESTRICTED};
 use crate::model::projected::UnitKey;
 pub use crate::model::review::Missing;
-use crate::model::update::Update;
 use crate::reconcile::commit::{self, Commit};
 use crate::reconcile::desired::Desired;
 use crate::reconcile::engine::{Engine, SchemaFacts};
@@ -67,7 +66,7 @@ pub struct Counters {
     /// Groups of rows that differ from the database.
     pub commit_groups: usize,
     /// Transactions in flight.
-    pub commit_in_flight: usize,
+    pub(crate) commit_in_flight: usize,
     /// Groups in back-off after a failure.
     pub commit_failing: usize,
     /// Rows of known tables that no enabled class claims.
@@ -85,7 +84,7 @@ pub struct Counters {
     /// Objects queued for the publish stage.
     pub publish_backlog: usize,
     /// Kubernetes writes in flight.
-    pub publish_in_flight: usize,
+    pub(crate) publish_in_flight: usize,
     /// Objects whose written-once annotations differ from their facts.
     pub drift: usize,
     /// Of publish.
@@ -125,9 +124,10 @@ pub struct Core {
 }
 
 impl Core {
-    pub(crate) fn with_compiler(config: Config, compile: Compiler) -> Self {
+    /// A core that has seen no input.
+    pub fn new(config: Config) -> Self {
         Self {
-            world: World::with_config(Arc::new(config)),
+            world: World::new(Arc::new(config)),
             engine: Engine::new(compile),
             schema: SchemaFacts::default(),
             desired: Desired::default(),
@@ -146,25 +146,11 @@ impl Core {
         }
     }
 
-    /// Replaces the default isolation settings, before the first input.
-    #[must_use]
-    pub fn with_isolation(mut self, isolation: Isolation) -> Self {
-        self.world.stores_mut().isolation = isolation;
-        self
-    }
-
-    /// Also waits for the lists of [`Kind::EXTENSIONS`] before it starts.
-    #[must_use]
-    pub fn with_extensions(mut self) -> Self {
-        self.world.stores_mut().awaited = Kind::EXTENSIONS;
-        self
-    }
-
     /// Handles one input and returns the actions to take. `now_ms` is a monotonic clock in milliseconds, and
     /// `unix_s` is the wall clock in seconds, for grace periods and condition times.
-    pub fn update(&mut self, now_ms: u64, unix_s: i64, update: Update) -> Vec<Output> {
+    pub fn handle(&mut self, now_ms: u64, unix_s: i64, input: Input) -> Vec<Output> {
         self.unix_s = unix_s;
-        let bill = self.take(now_ms, unix_s, update);
+        let bill = self.take(now_ms, unix_s, input);
         self.settle_paced(now_ms, bill);
         self.commit.set_gather(self.publish.backed_up());
         let mut outputs = self.commit.outputs(now_ms, &self.desired);
@@ -184,24 +170,16 @@ impl Core {
         outputs
     }
 
-    fn take(&mut self, now_ms: u64, unix_s: i64, update: Update) -> Option<Bill> {
-        match update {
-            Update::Applied(object) => {
-                return self.watched(now_ms, Change { object: object.reference(), new: Some(object.0) });
-            }
-            Update::Listed(kind, objects) => {
-                self.before_list(kind);
-                self.world.replace_all(unix_s, kind, objects.into_iter().map(|object| object.0).collect())
-            }
-            Update::Unreadable(kind) => self.note_unreadable(kind),
-            Update::Input(input) => return self.take_input(now_ms, unix_s, input),
-        }
-        None
-    }
-
-    fn take_input(&mut self, now_ms: u64, unix_s: i64, input: Input) -> Option<Bill> {
+    fn take(&mut self, now_ms: u64, unix_s: i64, input: Input) -> Option<Bill> {
         match input {
-            Input::Applied(_) | Input::Listed(..) => return self.take(now_ms, unix_s, input.into()),
+            Input::Applied(object) => {
+                return self.watched(now_ms, Change { object: object.reference(), new: Some(object) });
+            }
+            Input::Listed(kind, objects) => {
+                self.before_list(kind);
+                self.world.replace_all(unix_s, kind, objects);
+            }
+            Input::Unreadable(kind) => self.note_unreadable(kind),
             Input::Deleted(object) => return self.watched(now_ms, Change { object, new: None }),
             Input::NbLoaded { replica, changes, schema } => {
                 if self.schema.0.as_ref() != Some(&schema) {
@@ -350,7 +328,7 @@ impl Core {
     fn compile(&mut self) -> BTreeSet<UnitKey> {
         let mut units = BTreeSet::new();
         loop {
-            for key in self.world.take_changed_keys() {
+            for key in self.world.take_changed() {
                 self.engine.invalidate(&self.world, &key);
             }
             let Some(recompiled) = self.engine.run(&self.world, &self.schema) else { return units };
@@ -358,7 +336,7 @@ impl Core {
                 let touched = self.desired.update(&change);
                 if let Some(spent) = &mut self.spent {
                     *spent += pacing::weight::of(&self.desired, &touched);
-                    if self.world.stores().isolation().tenant_flow_budget != 0 {
+                    if self.world.config().isolation.tenant_flow_budget != 0 {
                         *spent += pacing::weight::of_lists(&touched);
                     }
                 }

@@ -6,21 +6,16 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::Core;
-use crate::compile::Compiler;
 use crate::model::compiled::Fields;
 use crate::model::config::Config;
 use crate::model::io::Input;
-use crate::model::isolation::Isolation;
 use crate::model::projected::UnitKey;
-use crate::model::update::{Decoded, Update};
 use crate::model::watched::Object;
 
 /// A core's inputs. Objects and rows are shared, so this is cheap to take and can be used on another thread.
 pub struct Fork {
     config: Config,
-    isolation: Isolation,
-    compile: Compiler,
-    inputs: Vec<Update>,
+    inputs: Vec<Input>,
     unix_s: i64,
 }
 
@@ -49,20 +44,11 @@ impl Core {
     pub fn fork(&self) -> Option<Fork> {
         let replica = self.commit.replica().filter(|_| self.started)?.clone();
         let changes = replica.as_inserts();
-        let mut inputs: Vec<_> = self
-            .world
-            .lists()
-            .map(|(kind, objects)| Update::Listed(kind, objects.into_iter().map(Decoded).collect()))
-            .collect();
-        inputs.push(Input::NbLoaded { replica, changes, schema: self.schema.0.clone()? }.into());
-        let (config, compile) = (Config::clone(&self.world.config), self.engine.compiler());
-        Some(Fork {
-            config,
-            isolation: *self.world.stores().isolation(),
-            compile,
-            inputs,
-            unix_s: self.unix_s,
-        })
+        let mut inputs: Vec<_> =
+            self.world.lists().map(|(kind, objects)| Input::Listed(kind, objects)).collect();
+        inputs.push(Input::NbLoaded { replica, changes, schema: self.schema.0.clone()? });
+
+        Some(Fork { config: Config::clone(&self.world.config), inputs, unix_s: self.unix_s })
     }
 
     /// Allocates and compiles as a leader would, and returns the units that changed.
@@ -74,10 +60,10 @@ impl Core {
 
 impl Fork {
     /// Applies the objects to the copy. This takes as long as a startup without the lists.
-    pub fn apply(self, objects: Vec<Decoded>) -> Preview {
-        let mut core = Core::with_compiler(self.config, self.compile).with_isolation(self.isolation);
+    pub fn apply(self, objects: Vec<Object>) -> Preview {
+        let mut core = Core::new(self.config);
         for input in self.inputs {
-            core.update(0, self.unix_s, input);
+            core.handle(0, self.unix_s, input);
         }
         core.settle_as_leader();
         core.world.take_events();
@@ -87,7 +73,7 @@ impl Fork {
             objects.iter().filter_map(|object| UnitKey::of(&object.reference())).collect();
         let mut pods = Vec::new();
         let first_node = core.node_addresses().into_iter().next().map(|(name, _)| name).unwrap_or_default();
-        for Decoded(mut object) in objects {
+        for mut object in objects {
             let reference = object.reference();
             if let Object::Pod(pod) = &mut object
                 && !pod.host_network

@@ -10,7 +10,6 @@ use crate::compile;
 use crate::model::compiled::{Fields, Kind, ObjectRef};
 use crate::model::review::{Cause, Finding, Missing, Severity};
 use crate::model::settings::{PoolSettings, access};
-use crate::model::update::Decoded;
 use crate::model::validate::fields;
 use crate::model::watched::Object;
 use crate::reconcile::engine::look;
@@ -18,7 +17,6 @@ use crate::world::review;
 
 /// The answer to an admission request.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct Review {
     /// Why it is refused.
     pub refusals: Vec<String>,
@@ -51,8 +49,10 @@ fn ineffective(object: &Object) -> Vec<String> {
         Object::BgpConf(conf) => access::bgp_vpcs(conf).joined_names().into_iter().collect(),
         Object::EvpnConf(conf) => access::evpn_vpcs(conf).joined_names().into_iter().collect(),
         Object::Vip(vip) => owned(compile::vip::ineffective(&vip.spec).as_slice()),
-        Object::VpcNatGateway(gateway) => owned(compile::gateway::nat::ineffective(gateway).as_slice()),
-        Object::VpcEgressGateway(gateway) => owned(&compile::gateway::egress::ineffective(gateway)),
+        Object::VpcNatGateway(gateway) => {
+            owned(compile::external::gateway::nat::ineffective(gateway).as_slice())
+        }
+        Object::VpcEgressGateway(gateway) => owned(&compile::external::gateway::egress::ineffective(gateway)),
         _ => Vec::new(),
     }
 }
@@ -62,8 +62,7 @@ impl Core {
     /// passes until the controller has loaded.
     ///
     /// A missing reference and the deletion of an object in use get only warnings, since a manifest can have any order.
-    pub fn review_in_any_order(&self, old: Option<&Decoded>, new: Option<&Decoded>) -> Review {
-        let [old, new] = [old, new].map(|object| object.map(|object| &object.0));
+    pub fn review(&self, old: Option<&Object>, new: Option<&Object>) -> Review {
         let mut review = Review::default();
         let findings = match (old, new) {
             _ if !self.started => return review,

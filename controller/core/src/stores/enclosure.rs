@@ -64,8 +64,8 @@ impl Stores {
             {
                 enclosure.stale.extend(enclosure.users.get(meta.name.clone()).cloned())
             }
-            Kind::TENANT_NETWORK => enclosure.stale.extend([meta.namespace.clone()]),
-            Kind::TENANT_CLASS => enclosure.stale.extend(self.tenancy.restricted.iter().cloned()),
+            Kind::TenantNetwork => enclosure.stale.extend([meta.namespace.clone()]),
+            Kind::TenantNetworkClass => enclosure.stale.extend(self.tenancy.restricted.iter().cloned()),
             _ => {}
         }
     }

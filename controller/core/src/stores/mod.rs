@@ -27,7 +27,7 @@ use crds::names;
 use crate::model::compiled::{Kind, ObjectRef, RowKey};
 use crate::model::config::Config;
 use crate::model::dependencies::{Name, PortName, ReadKey, StoreKey};
-use crate::model::isolation::{Isolation, Profile};
+use crate::model::isolation::Profile;
 use crate::model::labels::Labels;
 use crate::model::links::{self, Link};
 use crate::model::validate::annotations;
@@ -40,7 +40,7 @@ use capacity::Capacity;
 use conntrack::Conntrack;
 use enclosure::Enclosure;
 use old_switches::OldSwitches;
-pub use reader::StoreReader;
+pub(crate) use reader::StoreReader;
 pub(crate) use relation::Relation;
 use store::Store;
 use tenancy::Tenancy;
@@ -60,7 +60,6 @@ pub(crate) const COMPETING: usize = 256;
 type Age = (i64, Arc<str>, Arc<str>);
 
 pub(crate) struct Stores {
-    pub(crate) isolation: Isolation,
     pub(crate) config: Arc<Config>,
     pub(crate) tenancy: Tenancy,
     budgets: Budgets,
@@ -71,8 +70,6 @@ pub(crate) struct Stores {
     /// The kinds that have never been listed because that is forbidden.
     unreadable: Store<(), Kind, Kind>,
     endpoints_listed: Store<(), (), ()>,
-    /// The kinds to wait for at startup, beyond those that every caller lists.
-    pub(crate) awaited: &'static [Kind],
     objects: BTreeMap<ObjectRef, Object>,
     /// The number of those, by kind.
     counts: BTreeMap<Kind, usize>,
@@ -102,14 +99,9 @@ pub(crate) struct Stores {
 }
 
 impl Stores {
-    pub(crate) fn with_config(config: Arc<Config>) -> Self {
-        Self { config, ..Self::new() }
-    }
-
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(config: Arc<Config>) -> Self {
         Self {
-            isolation: Isolation::default(),
-            config: Arc::default(),
+            config,
             tenancy: Tenancy::new(),
             budgets: Budgets::new(),
             capacity: Capacity::default(),
@@ -119,7 +111,6 @@ impl Stores {
             unreadable: Store::new(|()| StoreKey::UnreadableKinds),
             endpoints_listed: Store::new(|()| StoreKey::EndpointsListed),
             host_ports: Index::default(),
-            awaited: &[],
             objects: BTreeMap::new(),
             counts: BTreeMap::new(),
             annotation_warnings: Store::new(StoreKey::AnnotationWarning),
@@ -393,8 +384,7 @@ impl Stores {
 
     /// Compares with stores that were filled at once from the same objects.
     pub(crate) fn verify(&self, fresh: &mut Self, found: &mut Differences) {
-        // These come from the flags and the database.
-        fresh.isolation = self.isolation;
+        // These come from the database.
         fresh.budgets.in_force = self.budgets.in_force.clone();
         fresh.port_group_users = self.port_group_users.clone();
 

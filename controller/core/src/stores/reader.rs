@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::net::IpAddr;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use super::{COMPETING, Store, StoreKey, Stores};
 use crate::model::compiled::{Kind, ObjectRef, RowKey, Table};
@@ -21,7 +21,7 @@ use crate::selection::Membership;
 
 /// Read access to the object store and its indexes.
 #[derive(Clone, Copy)]
-pub struct StoreReader<'a> {
+pub(crate) struct StoreReader<'a> {
     pub(super) stores: &'a Stores,
     reads: Option<&'a RefCell<Vec<ReadKey>>>,
 }
@@ -44,11 +44,6 @@ impl Stores {
 }
 
 impl<'a> StoreReader<'a> {
-    pub(crate) fn empty() -> Self {
-        static EMPTY: LazyLock<Stores> = LazyLock::new(Stores::new);
-        EMPTY.reader()
-    }
-
     pub(crate) fn recording(self, reads: Option<&'a RefCell<Vec<ReadKey>>>) -> Self {
         Self { reads, ..self }
     }
@@ -195,7 +190,7 @@ impl<'a> StoreReader<'a> {
 
     /// Constant for the process, not recorded.
     pub(crate) fn isolation(self) -> &'a Isolation {
-        &self.stores.isolation
+        &self.stores.config.isolation
     }
 
     /// Constant for the process, not recorded.

@@ -8,7 +8,7 @@ use crds::SubnetSpec;
 
 use super::{Store, StoreKey, StoreReader};
 use crate::model::compiled::{Kind, ObjectRef};
-use crate::model::io::Config;
+use crate::model::config::Config;
 use crate::model::isolation::Profile;
 use crate::model::labels::Labels;
 use crate::model::links::{self, Link};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ipnet::IpNet;
 
 use super::World;
-use super::allocations::Owner;
+use super::addresses::allocations::Owner;
 use crate::model::projected::{Allocation, AllocationStatus};
 use crate::model::watched::{Node, Pod};
 

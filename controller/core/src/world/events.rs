@@ -19,7 +19,7 @@ pub(crate) struct UnitEvent {
 }
 
 /// The reason of the event for a change of port security.
-pub const SECURITY_UPDATED: &str = "PodSecurityUpdated";
+pub(crate) const SECURITY_UPDATED: &str = "PodSecurityUpdated";
 
 /// An allocation as text for pod events.
 pub(crate) fn details(provider: &str, allocation: &Allocation) -> String {

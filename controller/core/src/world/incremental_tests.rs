@@ -8,7 +8,7 @@ use proptest::sample::select;
 use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 
-use super::{NEEDED, World};
+use super::World;
 use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::decode::Decoder;
 use crate::model::verify::Differences;
@@ -90,7 +90,7 @@ proptest! {
     #[test]
     fn every_change_leaves_what_a_full_recompute_gives(changes in prop::collection::vec(change(), 40)) {
         let mut world = World::new(Arc::new(config()));
-        NEEDED.into_iter().for_each(|kind| world.list(0, kind, Vec::new()));
+        Kind::NEEDED.iter().copied().for_each(|kind| world.replace_all(0, kind, Vec::new()));
         world.restore_leases(&[]);
         let default = ((Kind::Vpc, "ovn-cluster", json!({"spec": {}})), false);
         for ((kind, name, mut body), delete) in [default].into_iter().chain(changes) {
@@ -98,7 +98,7 @@ proptest! {
             if delete {
                 world.delete(&ObjectRef::cluster(kind, name));
             } else {
-                world.apply(0, Decoder::new(kind).object(&body.to_string()).unwrap());
+                world.insert(0, Decoder::new(kind).decode(&body.to_string()).unwrap());
             }
             let mut found = Differences::default();
             world.verify(0, &mut found);

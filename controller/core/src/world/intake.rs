@@ -1,10 +1,73 @@
 //! Applies watch events and lists. What depends on several objects is marked stale, and recomputed once
 //! per delivery.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::subnets::captures;
 use super::{ReadKey, World};
 use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::isolation::Profile;
 use crate::model::watched::{Meta, Object};
+
+/// What the watches have delivered.
+#[derive(Default)]
+pub(super) struct Intake {
+    listed: BTreeSet<Kind>,
+    /// See [`World::checksums`].
+    sums: BTreeMap<Kind, (usize, u64)>,
+    /// See [`World::take_touched`].
+    touched: BTreeSet<ObjectRef>,
+    graces: BTreeSet<Grace>,
+}
+
+/// The grace period of a terminating pod.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Grace {
+    ends_at_s: i64,
+    namespace: Arc<str>,
+    pod: Arc<str>,
+}
+
+impl Intake {
+    pub(super) fn listed(&self) -> impl Iterator<Item = Kind> {
+        self.listed.iter().copied()
+    }
+
+    /// Starts or stops waiting for the end of a pod's grace period.
+    pub(super) fn set_grace(&mut self, namespace: &Arc<str>, pod: &Arc<str>, ends_at_s: i64, waits: bool) {
+        let grace = Grace { ends_at_s, namespace: namespace.clone(), pod: pod.clone() };
+        if waits {
+            self.graces.insert(grace);
+        } else {
+            self.graces.remove(&grace);
+        }
+    }
+
+    /// When the next grace period is over, in milliseconds.
+    pub(super) fn wake_at(&self, now_ms: u64, unix_s: i64) -> Option<u64> {
+        let seconds = self.graces.first()?.ends_at_s.saturating_sub(unix_s).saturating_add(1);
+        Some(now_ms + 1000 * u64::try_from(seconds).unwrap_or(0))
+    }
+
+    fn take_ended_grace(&mut self, unix_s: i64) -> Option<Grace> {
+        self.graces.first().filter(|grace| unix_s > grace.ends_at_s)?;
+        self.graces.pop_first()
+    }
+
+    /// Adds an object to the checksum of its kind, or removes it. The watch computes the same checksum.
+    fn account(&mut self, kind: Kind, meta: &Meta, add: bool) {
+        let hash = crate::model::watched::fingerprint(meta);
+        let (count, sum) = self.sums.entry(kind).or_default();
+        if add {
+            *count += 1;
+            *sum = sum.wrapping_add(hash);
+        } else {
+            *count = count.saturating_sub(1);
+            *sum = sum.wrapping_sub(hash);
+        }
+    }
+}
 
 impl World {
     /// A watch delivered an object.
@@ -21,10 +84,10 @@ impl World {
         self.note_eip_user(old.as_ref(), Some(&object));
         self.note_nat_address(old.as_ref(), Some(&object));
         if let Some(old) = old {
-            self.account(reference.kind, old.meta(), false);
+            self.intake.account(reference.kind, old.meta(), false);
         }
-        self.account(reference.kind, object.meta(), true);
-        self.touched.insert(reference);
+        self.intake.account(reference.kind, object.meta(), true);
+        self.intake.touched.insert(reference);
         match object {
             Object::Pod(pod) => self.set_pod(unix_s, pod),
             Object::Node(node) => self.set_node(node),
@@ -41,21 +104,13 @@ impl World {
             Object::Machine(kind, machine) => self.set_vm(kind, machine),
             Object::Migration(migration) => self.set_migration(migration),
             Object::Workload(kind, workload) => self.set_workload(kind, workload),
-            Object::Other(plural, other) if Kind::Other(plural).is_unsupported() => {
-                let key = (plural, other.meta.namespace.clone(), other.meta.name.clone());
-                let uid = other.meta.uid.clone();
-                let old = self.others.insert(key.clone(), other);
-                if old.is_none_or(|old| old.meta.uid != uid) {
-                    self.changed.insert(ReadKey::Other(key.0, key.1, key.2));
-                }
-            }
             _ => {}
         }
     }
 
     fn update_stores(&mut self, old: Option<&Object>, new: Option<&Object>) {
         self.stores.update(old, new);
-        if super::captures::depends_on(old, new) {
+        if captures::depends_on(old, new) {
             self.acceptance.nodes_changed();
         }
         let may_admit = match new {
@@ -80,7 +135,7 @@ impl World {
     }
 
     /// A watch delivered a deletion.
-    pub fn delete(&mut self, object: &ObjectRef) {
+    pub(crate) fn delete(&mut self, object: &ObjectRef) {
         self.drop_object(object);
         self.index_nodes();
         self.judge_subnets();
@@ -91,8 +146,8 @@ impl World {
         self.update_stores(Some(&old), None);
         self.note_eip_user(Some(&old), None);
         self.note_nat_address(Some(&old), None);
-        self.account(object.kind, old.meta(), false);
-        self.touched.insert(object.clone());
+        self.intake.account(object.kind, old.meta(), false);
+        self.intake.touched.insert(object.clone());
         let name = &object.name;
         match object.kind {
             Kind::Pod => self.remove_pod(&object.namespace, name),
@@ -123,10 +178,6 @@ impl World {
                 self.remove_vm(kind, &(object.namespace.clone(), name.clone()));
             }
             Kind::Migration => self.remove_migration(&(object.namespace.clone(), name.clone())),
-            Kind::Other(plural) if object.kind.is_unsupported() => {
-                self.others.remove(&(plural, object.namespace.clone(), name.clone()));
-                self.changed.insert(ReadKey::Other(plural, object.namespace.clone(), name.clone()));
-            }
             _ => {}
         }
     }
@@ -149,37 +200,44 @@ impl World {
         }
         self.index_nodes();
         self.judge_subnets();
-        self.listed.insert(kind);
-        if kind == Kind::ENDPOINTS {
+        self.intake.listed.insert(kind);
+        if kind == Kind::Endpoints {
             self.stores.set_endpoints_listed();
         }
         self.stores.set_unreadable(kind, false);
         if kind.is_tenant_kind() {
             self.allocations.retry_refused();
         }
-        self.sums.entry(kind).or_default();
+        self.intake.sums.entry(kind).or_default();
     }
 
     /// Re-evaluates the pods whose grace period has ended.
-    pub fn end_graces(&mut self, unix_s: i64) {
-        while let Some(first) = self.graces.first().filter(|(at, ..)| unix_s > *at).cloned() {
-            self.graces.remove(&first);
-            if let Some(pod) = self.stored_pod(&first.1, &first.2).map(|s| s.object.clone()) {
+    pub(crate) fn end_graces(&mut self, unix_s: i64) {
+        while let Some(grace) = self.intake.take_ended_grace(unix_s) {
+            if let Some(pod) = self.stored_pod(&grace.namespace, &grace.pod).map(|s| s.object.clone()) {
                 self.set_pod(unix_s, pod);
             }
         }
     }
 
-    pub(super) fn account(&mut self, kind: Kind, meta: &Meta, add: bool) {
-        // The same checksum as the watch's, so that the two can be compared.
-        let hash = crate::model::watched::fingerprint(meta);
-        let (count, sum) = self.sums.entry(kind).or_default();
-        if add {
-            *count += 1;
-            *sum = sum.wrapping_add(hash);
-        } else {
-            *count = count.saturating_sub(1);
-            *sum = sum.wrapping_sub(hash);
-        }
+    /// Objects that changed in any way since the last call.
+    pub(crate) fn take_touched(&mut self) -> BTreeSet<ObjectRef> {
+        std::mem::take(&mut self.intake.touched)
+    }
+
+    /// Every needed kind has been listed.
+    pub(crate) fn loaded(&self) -> bool {
+        self.missing().next().is_none()
+    }
+
+    /// Kinds still to be listed.
+    pub(crate) fn missing(&self) -> impl Iterator<Item = Kind> + '_ {
+        Kind::NEEDED.iter().copied().filter(|kind| !self.intake.listed.contains(kind))
+    }
+
+    /// Number of objects per kind and an order-independent checksum of their
+    /// identities and versions.
+    pub(crate) fn checksums(&self) -> &BTreeMap<Kind, (usize, u64)> {
+        &self.intake.sums
     }
 }

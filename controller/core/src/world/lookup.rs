@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::World;
+use super::addresses::querier;
 use crate::model::compiled::{Kind, ObjectRef, RowKey};
-use crate::model::io::Config;
+use crate::model::config::Config;
 use crate::model::projected::{
     Allocation, AllocationStatus, EipView, FailoverState, Interfaces, IpPoolView, NodeGate, NodeView,
     Overlay, PodView, PoolUsage, ProviderView, RetainedView, Selecting, SubnetView, Usage, VipView, VlanView,
@@ -38,11 +39,11 @@ impl World {
         }
     }
 
-    /// See [`crate::compile::View::config`].
-    pub fn config(&self) -> &Config {
+    /// See [`crate::compile::view::View::config`].
+    pub(crate) fn config(&self) -> &Config {
         &self.config
     }
-    /// See [`crate::compile::View::pod`].
+    /// See [`crate::compile::view::View::pod`].
     pub(crate) fn pod_view(&self, namespace: &str, name: &str) -> Option<Arc<PodView>> {
         self.stored_pod(namespace, name).map(|s| s.view.clone())
     }
@@ -53,141 +54,136 @@ impl World {
             None => (namespace.into(), name.into()),
         }
     }
-    /// See [`crate::compile::View::node`].
+    /// See [`crate::compile::view::View::node`].
     pub(crate) fn node_view(&self, name: &str) -> Option<Arc<NodeView>> {
         self.nodes.get(name).map(|s| s.view.clone())
     }
-    /// See [`crate::compile::View::provider_network`].
-    pub fn provider_network(&self, name: &str) -> Option<Arc<ProviderView>> {
+    /// See [`crate::compile::view::View::provider_network`].
+    pub(crate) fn provider_network(&self, name: &str) -> Option<Arc<ProviderView>> {
         self.providers.views.get(name).cloned()
     }
-    /// See [`crate::compile::View::subnet`].
-    pub fn subnet(&self, name: &str) -> Option<Arc<SubnetView>> {
+    /// See [`crate::compile::view::View::subnet`].
+    pub(crate) fn subnet(&self, name: &str) -> Option<Arc<SubnetView>> {
         self.subnet_views.get(name).cloned()
     }
-    /// See [`crate::compile::View::vpc`].
-    pub fn vpc(&self, name: &str) -> Option<Arc<VpcView>> {
+    /// See [`crate::compile::view::View::vpc`].
+    pub(crate) fn vpc(&self, name: &str) -> Option<Arc<VpcView>> {
         self.vpcs.get(name).map(|s| s.view.clone())
     }
-    /// See [`crate::compile::View::vpc_subnets`].
-    pub fn vpc_subnets(&self, vpc: &str) -> Arc<BTreeSet<Arc<str>>> {
+    /// See [`crate::compile::view::View::vpc_subnets`].
+    pub(crate) fn vpc_subnets(&self, vpc: &str) -> Arc<BTreeSet<Arc<str>>> {
         self.vpc_subnets.get(vpc).cloned().unwrap_or_default()
     }
-    /// See [`crate::compile::View::overlays`].
-    pub fn overlays(&self) -> Arc<Vec<Overlay>> {
+    /// See [`crate::compile::view::View::overlays`].
+    pub(crate) fn overlays(&self) -> Arc<Vec<Overlay>> {
         self.overlays.clone()
     }
-    /// See [`crate::compile::View::node_gate`].
-    pub fn node_gate(&self) -> Arc<NodeGate> {
-        self.node_gate.clone()
+    /// See [`crate::compile::view::View::node_gate`].
+    pub(crate) fn node_gate(&self) -> Arc<NodeGate> {
+        self.node_index.gate().clone()
     }
-    /// See [`crate::compile::View::selected_nodes`].
-    pub fn selected_nodes(&self, who: &Selecting) -> Arc<Vec<Arc<str>>> {
-        self.selections.get(who).cloned().unwrap_or_default()
+    /// See [`crate::compile::view::View::selected_nodes`].
+    pub(crate) fn selected_nodes(&self, who: &Selecting) -> Arc<Vec<Arc<str>>> {
+        self.selections.get(who)
     }
-    /// See [`crate::compile::View::active_gateway`].
-    pub fn active_gateway(&self, subnet: &str) -> Option<Arc<str>> {
+    /// See [`crate::compile::view::View::active_gateway`].
+    pub(crate) fn active_gateway(&self, subnet: &str) -> Option<Arc<str>> {
         let active = &*self.subnets.get(subnet)?.status.activate_gateway;
         (!active.is_empty()).then(|| active.into())
     }
-    /// See [`crate::compile::View::had_querier`].
-    pub fn had_querier(&self, subnet: &str) -> bool {
-        self.subnets.get(subnet).is_some_and(|subnet| super::querier::has(subnet))
+    /// See [`crate::compile::view::View::had_querier`].
+    pub(crate) fn had_querier(&self, subnet: &str) -> bool {
+        self.subnets.get(subnet).is_some_and(|subnet| querier::has(subnet))
     }
-    /// See [`crate::compile::View::row_uuid`].
+    /// See [`crate::compile::view::View::row_uuid`].
     pub(crate) fn uuid_of(&self, row: &RowKey) -> Option<Arc<str>> {
-        self.row_uuids.get(row).cloned()
+        self.rows.uuid(row)
     }
-    /// See [`crate::compile::View::vip_ports`].
-    pub fn vip_ports(&self, address: &str) -> Arc<BTreeSet<Arc<str>>> {
+    /// See [`crate::compile::view::View::vip_ports`].
+    pub(crate) fn vip_ports(&self, address: &str) -> Arc<BTreeSet<Arc<str>>> {
         Arc::new(self.port_vips.ports(address))
     }
-    /// UID and labels of a namespace, see [`crate::compile::View::namespace`].
-    pub fn namespace(&self, name: &str) -> Option<Arc<(Arc<str>, StringMap)>> {
+    /// UID and labels of a namespace, see [`crate::compile::view::View::namespace`].
+    pub(crate) fn namespace(&self, name: &str) -> Option<Arc<(Arc<str>, StringMap)>> {
         self.namespaces.get(name).map(|s| s.view.clone())
     }
-    /// See [`crate::compile::View::lease`].
-    pub fn lease(&self, port: &str) -> AllocationStatus {
+    /// See [`crate::compile::view::View::lease`].
+    pub(crate) fn lease(&self, port: &str) -> AllocationStatus {
         self.allocations.state(&self.ipam, port)
     }
-    /// See [`crate::compile::View::holder`].
+    /// See [`crate::compile::view::View::holder`].
     pub(crate) fn holder(&self, subnet: &str, ip: std::net::IpAddr) -> Option<Arc<str>> {
         self.ipam.holder(subnet, ip).cloned()
     }
-    /// See [`crate::compile::View::pool_of`].
+    /// See [`crate::compile::view::View::pool_of`].
     pub(crate) fn pool_of(&self, subnet: &str, ip: std::net::IpAddr) -> Option<Arc<str>> {
         self.ipam.pool_of(subnet, ip).cloned()
     }
-    /// See [`crate::compile::View::usage`].
-    pub fn usage(&self, subnet: &str) -> Arc<Usage> {
-        self.usage.get(subnet).cloned().unwrap_or_default()
+    /// See [`crate::compile::view::View::usage`].
+    pub(crate) fn usage(&self, subnet: &str) -> Arc<Usage> {
+        self.usage.get(subnet)
     }
-    /// See [`crate::compile::View::node_names`].
-    pub fn node_names(&self) -> Arc<BTreeSet<Arc<str>>> {
-        self.node_names.clone()
+    /// See [`crate::compile::view::View::node_names`].
+    pub(crate) fn node_names(&self) -> Arc<BTreeSet<Arc<str>>> {
+        self.node_index.names().clone()
     }
-    /// See [`crate::compile::View::namespace_subnets`].
-    pub fn namespace_subnets(&self, namespace: &str) -> Arc<Vec<Arc<str>>> {
+    /// See [`crate::compile::view::View::namespace_subnets`].
+    pub(crate) fn namespace_subnets(&self, namespace: &str) -> Arc<Vec<Arc<str>>> {
         self.bindings.get(namespace).cloned().unwrap_or_default()
     }
-    /// See [`crate::compile::View::orphan_ip`].
-    pub fn orphan_ip(&self, name: &str) -> Option<Arc<str>> {
-        self.orphans.get(name).cloned()
+    /// See [`crate::compile::view::View::orphan_ip`].
+    pub(crate) fn orphan_ip(&self, name: &str) -> Option<Arc<str>> {
+        self.rows.orphan(name)
     }
-    /// See [`crate::compile::View::machine`].
-    pub fn machine(&self, namespace: &str, name: &str) -> Option<Arc<VmView>> {
+    /// See [`crate::compile::view::View::machine`].
+    pub(crate) fn machine(&self, namespace: &str, name: &str) -> Option<Arc<VmView>> {
         self.vms.view(namespace, name)
     }
-    /// See [`crate::compile::View::interfaces`].
-    pub fn interfaces(&self, namespace: &str, name: &str) -> Option<Arc<Interfaces>> {
+    /// See [`crate::compile::view::View::interfaces`].
+    pub(crate) fn interfaces(&self, namespace: &str, name: &str) -> Option<Arc<Interfaces>> {
         if self.attachments.pods.is_empty() {
             return None;
         }
         self.attachments.pods.get(&(namespace.into(), name.into())).cloned()
     }
-    /// See [`crate::compile::View::ippool`].
-    pub fn ippool(&self, name: &str) -> Option<Arc<IpPoolView>> {
+    /// See [`crate::compile::view::View::ippool`].
+    pub(crate) fn ippool(&self, name: &str) -> Option<Arc<IpPoolView>> {
         self.pools.views.get(name).cloned()
     }
-    /// See [`crate::compile::View::pool_usage`].
-    pub fn pool_usage(&self, name: &str) -> Arc<PoolUsage> {
+    /// See [`crate::compile::view::View::pool_usage`].
+    pub(crate) fn pool_usage(&self, name: &str) -> Arc<PoolUsage> {
         self.pools.usage.get(name).cloned().unwrap_or_default()
     }
-    /// See [`crate::compile::View::namespace_pools`].
-    pub fn namespace_pools(&self, namespace: &str) -> Arc<Vec<Arc<str>>> {
+    /// See [`crate::compile::view::View::namespace_pools`].
+    pub(crate) fn namespace_pools(&self, namespace: &str) -> Arc<Vec<Arc<str>>> {
         self.pools.by_namespace.get(namespace).cloned().unwrap_or_default()
     }
-    /// See [`crate::compile::View::vip`].
-    pub fn vip(&self, name: &str) -> Option<Arc<VipView>> {
+    /// See [`crate::compile::view::View::vip`].
+    pub(crate) fn vip(&self, name: &str) -> Option<Arc<VipView>> {
         self.vips.views.get(name).cloned()
     }
-    /// See [`crate::compile::View::ovn_eip`].
-    pub fn ovn_eip(&self, name: &str) -> Option<Arc<EipView>> {
+    /// See [`crate::compile::view::View::ovn_eip`].
+    pub(crate) fn ovn_eip(&self, name: &str) -> Option<Arc<EipView>> {
         self.eips.views.get(name).cloned()
     }
-    /// See [`crate::compile::View::peers`].
-    pub fn peers(&self, subnet: &str) -> Arc<Vec<Arc<Allocation>>> {
+    /// See [`crate::compile::view::View::peers`].
+    pub(crate) fn peers(&self, subnet: &str) -> Arc<Vec<Arc<Allocation>>> {
         self.eips.peers.get(subnet).cloned().unwrap_or_default()
     }
-    /// See [`crate::compile::View::vlan`].
-    pub fn vlan(&self, name: &str) -> Option<Arc<VlanView>> {
+    /// See [`crate::compile::view::View::vlan`].
+    pub(crate) fn vlan(&self, name: &str) -> Option<Arc<VlanView>> {
         self.vlans.views.get(name).cloned()
     }
-    /// See [`crate::compile::View::standing`].
-    pub fn standing(&self, port: &str, chassis: &str) -> FailoverState {
+    /// See [`crate::compile::view::View::standing`].
+    pub(crate) fn standing(&self, port: &str, chassis: &str) -> FailoverState {
         self.sessions.state(port, chassis)
     }
-    /// See [`crate::compile::View::router_gateways`].
-    pub fn router_gateways(&self, subnet: &str) -> Option<Arc<str>> {
+    /// See [`crate::compile::view::View::router_gateways`].
+    pub(crate) fn router_gateways(&self, subnet: &str) -> Option<Arc<str>> {
         self.sessions.serving(|port| self.eips.views.get(port).is_some_and(|eip| *eip.subnet == *subnet))
     }
-    /// See [`crate::compile::View::kept`].
-    pub fn kept(&self, port: &str) -> Option<Arc<RetainedView>> {
+    /// See [`crate::compile::view::View::kept`].
+    pub(crate) fn kept(&self, port: &str) -> Option<Arc<RetainedView>> {
         self.retention.kept.get(port).cloned()
-    }
-    /// See [`crate::compile::View::other`].
-    pub fn other(&self, plural: &'static str, namespace: &str, name: &str) -> Option<Arc<str>> {
-        let key = (plural, Arc::from(namespace), Arc::from(name));
-        self.others.get(&key).map(|other| other.meta.uid.clone())
     }
 }

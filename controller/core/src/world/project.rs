@@ -7,6 +7,7 @@ use crds::keys;
 use crds::net::DualIps;
 use ipnet::IpNet;
 
+use super::workloads::retain;
 use crate::model::projected::{INSTANCE, NodeView, PodView};
 use crate::model::watched::{Meta, Node, Pod, Privilege, StringMap};
 
@@ -82,7 +83,7 @@ pub(crate) fn pod(pod: &Pod, unix_s: i64, keep_vm_ip: bool) -> PodView {
         terminating: pod.meta.deleting_at.is_some(),
         requests,
         owner: owner(&pod.meta),
-        kept: super::retain::annotations(&pod.meta, keep_vm_ip),
+        kept: retain::annotations(&pod.meta, keep_vm_ip),
         networks: names_networks(&pod.meta),
         previous_ips: DualIps::default(),
         privilege: if is_alive { privilege } else { Privilege::None },

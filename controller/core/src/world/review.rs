@@ -4,10 +4,15 @@ use std::sync::Arc;
 
 use crds::{keys, names};
 
-use super::allocations::Owner;
-use super::availability::Term;
-use super::ip_requests::{Demand, RequestState, Requested};
-use super::{World, backups, eips, missing, project, vips, vpcs};
+use super::addresses::allocations::Owner;
+use super::addresses::availability::Term;
+use super::addresses::ip_requests::{Demand, RequestState, Requested};
+use super::addresses::{eips, missing, vips};
+use super::subnets::defaults;
+use super::subnets::vpcs;
+use super::tenants::holders;
+use super::workloads::backups;
+use super::{World, project};
 use crate::ipam::{Choice, Error, Request};
 use crate::model::compiled::Kind;
 use crate::model::links::Link;
@@ -71,7 +76,7 @@ fn subnet_objections(world: &World, subnet: &Subnet) -> Vec<Finding> {
         true => Warning.of(message).because(missing::vpc(world, &subnet.spec.vpc)),
         false => Refusal.of(message),
     });
-    let gateway = super::subnets::normalise(&world.config, name, &subnet.spec).0.gateway;
+    let gateway = defaults::normalise(&world.config, name, &subnet.spec).0.gateway;
     let moves = world.subnet_views.get(name).is_some_and(|now| {
         now.spec.gateway.split_terminator(',').any(|old| !gateway.split(',').any(|new| new == old))
     });
@@ -194,7 +199,7 @@ fn address_objections(
     lasting
         .map(|error| match error {
             Error::OutOfRange { .. } | Error::InvalidFamily { .. } if has_default_subnet => Warning.of(error),
-            _ => finding(&super::holders::hide(world, namespace, error)),
+            _ => finding(&holders::hide(world, namespace, error)),
         })
         .collect()
 }

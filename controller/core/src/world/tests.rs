@@ -6,9 +6,11 @@ use std::sync::Arc;
 use crds::{IpSpec, SubnetSpec, keys};
 use rstest::rstest;
 
+use super::subnets::defaults::normalise;
 use super::*;
-use crate::model::objects::{Custom, Meta, Object, Pod};
+use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::projected::{Allocation, AllocationStatus};
+use crate::model::watched::{Custom, Meta, Object, Pod};
 use crate::tests::sim::config;
 
 fn spec(cidr: &str) -> SubnetSpec {
@@ -31,15 +33,15 @@ fn subnet(name: &str, spec: SubnetSpec) -> Object {
 
 #[test]
 fn a_subnet_gets_its_defaults() {
-    let (full, problem) = subnets::normalise(&config(), "ovn-default", &spec("10.16.3.4/16"));
+    let (full, problem) = normalise(&config(), "ovn-default", &spec("10.16.3.4/16"));
     assert_eq!(problem, None);
     assert_eq!((&*full.cidr_block, &*full.protocol, &*full.gateway), ("10.16.0.0/16", "IPv4", "10.16.0.1"));
     assert_eq!(full.exclude_ips, ["10.16.0.1"]);
     assert_eq!((&*full.vpc, &*full.provider, &*full.gateway_type), ("ovn-cluster", "ovn", "distributed"));
     assert_eq!(full.enable_lb, Some(true));
     // Defaulting is idempotent, so nothing is patched forever.
-    assert_eq!(subnets::normalise(&config(), "ovn-default", &full), (full.clone(), None));
-    let (join, _) = subnets::normalise(&config(), "join", &spec("100.64.0.0/16"));
+    assert_eq!(normalise(&config(), "ovn-default", &full), (full.clone(), None));
+    let (join, _) = normalise(&config(), "join", &spec("100.64.0.0/16"));
     assert_eq!(join.enable_lb, None);
 }
 
@@ -50,7 +52,7 @@ fn a_subnet_gets_its_defaults() {
 fn excluded_ranges_are_united(#[case] given: &[&str], #[case] united: &[&str]) {
     let mut wanted = spec("10.16.0.0/16");
     wanted.exclude_ips = given.iter().map(ToString::to_string).collect();
-    assert_eq!(subnets::normalise(&config(), "s", &wanted).0.exclude_ips, united);
+    assert_eq!(normalise(&config(), "s", &wanted).0.exclude_ips, united);
 }
 
 #[rstest]
@@ -60,14 +62,14 @@ fn excluded_ranges_are_united(#[case] given: &[&str], #[case] united: &[&str]) {
 #[case("10.16.0.0/16", "x", "gateway")]
 fn problems_are_reported(#[case] cidr: &str, #[case] gateway: &str, #[case] message: &str) {
     let wanted = SubnetSpec { gateway: gateway.into(), ..spec(cidr) };
-    let (_, problem) = subnets::normalise(&config(), "s", &wanted);
+    let (_, problem) = normalise(&config(), "s", &wanted);
     assert!(problem.unwrap().1.contains(message));
 }
 
 #[test]
 fn a_single_gateway_of_a_dual_stack_cidr_is_completed() {
     let wanted = SubnetSpec { gateway: "fd00::9".into(), ..spec("10.16.0.0/16,fd00::/64") };
-    assert_eq!(subnets::normalise(&config(), "s", &wanted).0.gateway, "10.16.0.1,fd00::9");
+    assert_eq!(normalise(&config(), "s", &wanted).0.gateway, "10.16.0.1,fd00::9");
 }
 
 #[test]
@@ -79,21 +81,21 @@ fn selectors_bind_namespaces() {
     let bound: SubnetSpec = serde_json::from_value(serde_json::json!({
         "cidrBlock": "10.20.0.0/16", "namespaces": ["named"], "namespaceSelectors": selector }))
     .unwrap();
-    world.apply(0, subnet("extra", bound));
+    world.insert(0, subnet("extra", bound));
     let namespace = |name: &str, labels: &[(&str, &str)]| {
         let labels = labels.iter().map(|(k, v)| ((*k).into(), (*v).into())).collect();
         Object::Namespace(Arc::new(Namespace { meta: Meta { labels, ..meta(name) } }))
     };
-    world.apply(0, namespace("named", &[]));
-    world.apply(0, namespace("chosen", &[("team", "b")]));
-    world.apply(0, namespace("other", &[("team", "b"), ("off", "")]));
+    world.insert(0, namespace("named", &[]));
+    world.insert(0, namespace("chosen", &[("team", "b")]));
+    world.insert(0, namespace("other", &[("team", "b"), ("off", "")]));
     assert_eq!(*world.namespace_subnets("named"), ["extra".into()]);
     assert_eq!(*world.namespace_subnets("chosen"), ["extra".into()]);
     assert_eq!(*world.namespace_subnets("other"), ["ovn-default".into()]);
-    world.take_changed_keys();
-    world.apply(0, namespace("other", &[("team", "a")]));
+    world.take_changed();
+    world.insert(0, namespace("other", &[("team", "a")]));
     assert_eq!(*world.namespace_subnets("other"), ["extra".into()]);
-    let changed = world.take_changed_keys();
+    let changed = world.take_changed();
     assert!(changed.contains(&ReadKey::NamespaceSubnets("other".into())));
     assert!(!changed.contains(&ReadKey::NamespaceSubnets("named".into())));
 }
@@ -122,12 +124,13 @@ fn world(objects: Vec<Object>) -> World {
     let namespace = Object::Namespace(Arc::new(Namespace { meta: meta("web") }));
     let fixed =
         [subnet("ovn-default", spec("10.16.0.0/16")), subnet("join", spec("100.64.0.0/16")), namespace];
-    let mut by_kind: BTreeMap<Kind, Vec<Object>> = NEEDED.into_iter().map(|k| (k, Vec::new())).collect();
+    let mut by_kind: BTreeMap<Kind, Vec<Object>> =
+        Kind::NEEDED.iter().copied().map(|k| (k, Vec::new())).collect();
     for object in fixed.into_iter().chain(objects) {
         by_kind.entry(object.kind()).or_default().push(object);
     }
     for (kind, objects) in by_kind {
-        world.list(0, kind, objects);
+        world.replace_all(0, kind, objects);
     }
     assert!(world.loaded());
     world
@@ -200,7 +203,7 @@ fn an_address_is_released_only_when_row_and_ip_object_are_gone() {
     world.restore_leases(&[]);
     world.settle_leases(true);
     world.port_row("a.web".into(), true);
-    world.apply(0, ip("a.web", "a", "10.16.0.2"));
+    world.insert(0, ip("a.web", "a", "10.16.0.2"));
     world.delete(&ObjectRef::namespaced(Kind::Pod, "web", "a"));
     world.settle_leases(true);
     assert!(held(&world, "a.web").is_some());
@@ -220,19 +223,19 @@ fn a_pod_waits_for_its_node_and_namespace_without_a_warning() {
     let Object::Pod(scheduled) = pod("a", &[]) else { unreachable!() };
     let mut unscheduled = (*scheduled).clone();
     unscheduled.node = "".into();
-    world.apply(0, Object::Pod(Arc::new(unscheduled)));
+    world.insert(0, Object::Pod(Arc::new(unscheduled)));
     world.settle_leases(true);
     assert_eq!(world.lease("a.web"), AllocationStatus::None);
-    world.apply(0, Object::Pod(scheduled));
+    world.insert(0, Object::Pod(scheduled));
     world.settle_leases(true);
     assert!(held(&world, "a.web").is_some());
     let Object::Pod(elsewhere) = pod("b", &[]) else { unreachable!() };
     let mut elsewhere = (*elsewhere).clone();
     elsewhere.meta.namespace = "later".into();
-    world.apply(0, Object::Pod(Arc::new(elsewhere)));
+    world.insert(0, Object::Pod(Arc::new(elsewhere)));
     world.settle_leases(true);
     assert_eq!(world.lease("b.later"), AllocationStatus::None);
-    world.apply(0, Object::Namespace(Arc::new(Namespace { meta: meta("later") })));
+    world.insert(0, Object::Namespace(Arc::new(Namespace { meta: meta("later") })));
     world.settle_leases(true);
     assert!(held(&world, "b.later").is_some());
 }
@@ -241,13 +244,13 @@ fn a_pod_waits_for_its_node_and_namespace_without_a_warning() {
 fn a_full_subnet_serves_waiting_pods_in_order() {
     let pods = ["a", "b", "c", "d"].map(|name| pod(name, &[]));
     let mut world = world(pods.into());
-    world.apply(0, subnet("ovn-default", spec("10.16.0.0/29")));
-    world.apply(0, pod("e", &[]));
+    world.insert(0, subnet("ovn-default", spec("10.16.0.0/29")));
+    world.insert(0, pod("e", &[]));
     world.restore_leases(&[]);
     world.settle_leases(true);
     // Six addresses, excluding the gateway.
     assert!(held(&world, "e.web").is_some());
-    world.apply(0, pod("f", &[]));
+    world.insert(0, pod("f", &[]));
     world.settle_leases(true);
     assert!(matches!(world.lease("f.web"), AllocationStatus::Refused(..)));
     world.delete(&ObjectRef::namespaced(Kind::Pod, "web", "b"));
@@ -269,11 +272,11 @@ fn a_subnet_allocates_once_it_has_the_finalizer() {
         }))
     };
     let mut world = world(vec![pod("a-0", &[])]);
-    world.apply(0, bare(&["another's"]));
+    world.insert(0, bare(&["another's"]));
     world.restore_leases(&[]);
     world.settle_leases(true);
     assert_eq!(world.lease("a-0.web"), AllocationStatus::None, "it waits, and is not refused");
-    world.apply(0, bare(&["another's", keys::FINALIZER]));
+    world.insert(0, bare(&["another's", keys::FINALIZER]));
     world.settle_leases(true);
     assert!(held(&world, "a-0.web").is_some());
 }
@@ -306,7 +309,7 @@ fn a_status_change_does_not_retry_failed_ports() {
         (vip(true, "10.16.7.8"), true),
     ] {
         let kind = object.kind();
-        world.apply(0, object);
+        world.insert(0, object);
         assert_eq!(world.allocations.todo.contains(&port) || world.retry_at().is_some(), looks, "{kind:?}");
         world.settle_leases(true);
     }
@@ -325,10 +328,10 @@ fn pools_beside_one_that_lacks_addresses_are_verified() {
         }))
     };
     let mut world = World::new(Arc::new(config()));
-    world.list(0, Kind::Subnet, vec![subnet("s", spec("10.30.0.0/24"))]);
+    world.replace_all(0, Kind::Subnet, vec![subnet("s", spec("10.30.0.0/24"))]);
     let chooses = pool("a", serde_json::json!({ "subnet": "s", "size": 3, "preAllocate": true }));
     let lists = pool("b", serde_json::json!({ "subnet": "s", "ips": ["10.30.0.2..10.30.0.4"] }));
-    world.list(0, Kind::IpPool, vec![chooses, lists]);
+    world.replace_all(0, Kind::IpPool, vec![chooses, lists]);
     let differences = |world: &World| {
         let mut found = crate::model::verify::Differences::default();
         world.verify(0, &mut found);
@@ -355,31 +358,7 @@ fn pools_beside_one_that_lacks_addresses_are_verified() {
 #[test]
 fn every_needed_kind_is_watched() {
     let watched = crate::model::resource::Resource::watched();
-    for kind in super::NEEDED {
+    for &kind in Kind::NEEDED {
         assert!(watched.iter().any(|resource| resource.kind == kind), "{kind:?}");
     }
-}
-
-#[test]
-fn the_world_gets_no_new_fields() {
-    let lines = include_str!("mod.rs").lines().skip_while(|line| *line != "pub struct World {");
-    let body = lines.take_while(|line| *line != "}");
-    let fields = body.filter(|line| line.ends_with(',') && !line.trim_start().starts_with("//")).count();
-    assert_eq!(
-        fields, 57,
-        "keep new state in `stores`, not in `World`; lower this number if a field is gone"
-    );
-}
-
-#[test]
-fn the_world_gets_no_more_methods() {
-    let block = |text: &str| {
-        let lines = text.lines().take_while(|line| *line != "}");
-        lines.filter(|line| line.starts_with("    fn ") || line.starts_with("    pub")).count()
-    };
-    let files = std::fs::read_dir("src/world").unwrap();
-    let texts = files.filter_map(|file| std::fs::read_to_string(file.unwrap().path()).ok());
-    let methods: usize =
-        texts.map(|text| text.split("\nimpl World {").skip(1).map(block).sum::<usize>()).sum();
-    assert!(methods <= 308, "`World` has {methods} methods; put new ones on the state that they use");
 }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::allocations::Owner;
+use super::addresses::allocations::Owner;
 use super::{Stored, World};
 use crate::model::compiled::Kind;
 use crate::model::projected::UnitKey;
@@ -22,18 +22,18 @@ impl World {
             UnitKey::Subnet(config.default_ls.clone()),
         ]
         .into();
-        let kinds: Vec<Kind> = self.listed.iter().copied().filter(|kind| *kind != Kind::Ip).collect();
+        let kinds: Vec<Kind> = self.intake.listed().filter(|kind| *kind != Kind::Ip).collect();
         for object in kinds.into_iter().flat_map(|kind| self.names(kind)) {
             units.extend(UnitKey::of(&object));
         }
-        units.extend(self.orphans.keys().map(|name| UnitKey::Ip(name.clone())));
+        units.extend(self.rows.orphans().map(|name| UnitKey::Ip(name.clone())));
         units.extend(self.retention.kept.keys().map(|port| UnitKey::Kept(port.clone())));
         units
     }
 
     /// Ports whose rows are protected from garbage collection.
-    pub fn foreign_ports(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.foreign_ports.iter()
+    pub(crate) fn foreign_ports(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.rows.protected()
     }
 
     /// Which spec of a Vpc was accepted last is known here before its status says so.
@@ -47,17 +47,16 @@ impl World {
 
     /// The lists that a new world would load.
     pub(crate) fn lists(&self) -> impl Iterator<Item = (Kind, Vec<Object>)> {
-        self.listed.iter().map(|kind| {
-            let objects = self.names(*kind).into_iter().filter_map(|object| self.object(&object));
-            (*kind, objects.map(|object| self.with_history(object)).collect())
+        self.intake.listed().map(|kind| {
+            let objects = self.names(kind).into_iter().filter_map(|object| self.object(&object));
+            (kind, objects.map(|object| self.with_history(object)).collect())
         })
     }
 
     /// Compares with a world rebuilt from the same objects.
-    pub fn verify(&self, unix_s: i64, found: &mut Differences) {
-        let mut fresh = World::with_config(self.config.clone());
-        // Probe results are in no object.
-        fresh.silent = self.silent.clone();
+    pub(crate) fn verify(&self, unix_s: i64, found: &mut Differences) {
+        let mut fresh = World::new(self.config.clone());
+        fresh.node_index = self.node_index.only_probe_results();
         fresh.stores.rule_vpcs = self.stores.rule_vpcs.clone();
         for (kind, objects) in self.lists() {
             fresh.replace_all(unix_s, kind, objects);
@@ -99,17 +98,11 @@ impl World {
             terminating_subnets.map(|(name, _)| name.clone()).collect();
         found.same(|| "terminating subnets".into(), &self.terminating_subnets, &terminating_subnets);
         found.maps("subnets of namespace", &*self.bindings, &*fresh.bindings);
-        found.same(|| "names of nodes".into(), &self.node_names, &fresh.node_names);
         found.maps("subnets of VPC", &*self.vpc_subnets, &*fresh.vpc_subnets);
         found.same(|| "overlays".into(), &self.overlays, &fresh.overlays);
-        found.same(
-            || "node addresses allowed into private subnets".into(),
-            &self.node_gate,
-            &fresh.node_gate,
-        );
-        found.same(|| "router ports of subnets".into(), &self.router_ports, &fresh.router_ports);
-        found.same(|| "addresses of nodes".into(), &self.node_ips, &fresh.node_ips);
-        found.same(|| "checksums".into(), &self.sums, &fresh.sums);
+        self.node_index.verify(&fresh.node_index, found);
+        self.rows.verify(&fresh.rows, found);
+        found.same(|| "checksums".into(), self.checksums(), fresh.checksums());
         // Whether a Vip wants its port depends on allocations.
         let wanted = |world: &World| -> BTreeMap<Arc<str>, Owner> {
             let all = world.allocations.wanted.iter().filter(|(_, owner)| !matches!(owner, Owner::Vip(_)));
@@ -134,16 +127,10 @@ impl World {
         };
         found.maps("machine", &vms(self), &vms(&fresh));
         found.maps("IPPools of namespace", &*self.pools.by_namespace, &*fresh.pools.by_namespace);
-        found.maps("nodes selected by", &*self.selections, &*fresh.selections);
+        self.selections.verify(&fresh.selections, found);
         found.maps("pod interfaces", &*self.attachments.pods, &*fresh.attachments.pods);
         self.verify_allocated(found);
-        if self.usage_settled() {
-            for (subnet, kept) in &*self.usage {
-                // Holders are only listed for a terminating subnet.
-                let kept = crate::model::projected::Usage { holders: Vec::new(), ..(**kept).clone() };
-                found.same(|| format!("usage of {subnet}"), &kept, &self.ipam.usage(subnet));
-            }
-        }
+        self.usage.verify(&self.ipam, found);
     }
 
     /// Vips and OvnEips depend on allocations, so their views are recomputed in place.

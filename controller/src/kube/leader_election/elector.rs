@@ -26,37 +26,37 @@ impl Default for Timing {
 
 /// The relevant fields of a Lease. Timestamps are kept as text and only compared for equality.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Record {
+pub(crate) struct Record {
     /// `metadata.resourceVersion`.
     pub version: String,
     /// `spec.holderIdentity`, empty when released.
     pub holder: String,
     /// `spec.leaseDurationSeconds`.
-    pub duration_s: u64,
+    pub(crate) duration_s: u64,
     /// `spec.acquireTime`.
-    pub acquired: Option<String>,
+    pub(crate) acquired: Option<String>,
     /// `spec.renewTime`.
-    pub renewed: Option<String>,
+    pub(crate) renewed: Option<String>,
     /// `spec.leaseTransitions`.
-    pub transitions: i64,
+    pub(crate) transitions: i64,
 }
 
 /// A write to try.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Attempt {
+pub(crate) struct Attempt {
     /// The expected resource version; `None` creates the Lease.
     pub version: Option<String>,
     /// Starts a new term and sets `acquireTime` to now.
-    pub acquire: bool,
+    pub(crate) acquire: bool,
     /// `acquireTime` of the current term.
-    pub acquired: Option<String>,
+    pub(crate) acquired: Option<String>,
     /// leaseTransitions to write.
-    pub transitions: i64,
+    pub(crate) transitions: i64,
 }
 
 /// What to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Next {
+pub(crate) enum Next {
     /// Read the Lease.
     Read,
     /// Write it.
@@ -69,7 +69,7 @@ pub enum Next {
 
 /// One candidate.
 #[derive(Clone, Debug)]
-pub struct Elector {
+pub(crate) struct Elector {
     identity: String,
     timing: Timing,
     /// The last observed Lease, and when that version was first observed.
@@ -89,7 +89,7 @@ fn ms(duration: Duration) -> u64 {
 
 impl Elector {
     /// Creates a follower. `identity` must be unique to the pod and stable across container restarts.
-    pub fn new(identity: impl Into<String>, timing: Timing) -> Self {
+    pub(crate) fn new(identity: impl Into<String>, timing: Timing) -> Self {
         Self {
             identity: identity.into(),
             timing,
@@ -102,17 +102,17 @@ impl Elector {
     }
 
     /// Whether this candidate considers itself the leader.
-    pub fn leading(&self) -> bool {
+    pub(crate) fn leading(&self) -> bool {
         self.renewed_at.is_some() && self.lost.is_none()
     }
 
     /// When the permission to write expires; `None` for followers.
-    pub fn deadline(&self) -> Option<u64> {
+    pub(crate) fn deadline(&self) -> Option<u64> {
         if self.lost.is_some() { None } else { self.renewed_at.map(|at| at + ms(self.timing.renew)) }
     }
 
     /// The last observed holder of the Lease.
-    pub fn holder(&self) -> &str {
+    pub(crate) fn holder(&self) -> &str {
         match &self.seen {
             Some((Some(record), _)) => &record.holder,
             _ => "",
@@ -120,7 +120,7 @@ impl Elector {
     }
 
     /// The decision at this time.
-    pub fn next(&self, now: u64) -> Next {
+    pub(crate) fn next(&self, now: u64) -> Next {
         if let Some(reason) = self.lost {
             return Next::Lost(reason);
         }
@@ -152,7 +152,7 @@ impl Elector {
     }
 
     /// Records a read of the Lease; `None` if it does not exist.
-    pub fn read(&mut self, now: u64, record: Option<Record>) {
+    pub(crate) fn read(&mut self, now: u64, record: Option<Record>) {
         if self.leading() && record.as_ref().is_none_or(|record| record.holder != self.identity) {
             self.lost = Some("another candidate holds the Lease");
         }
@@ -170,7 +170,7 @@ impl Elector {
 
     /// Records a successful write that began at `started`. A renewal confirmed after the deadline loses
     /// leadership, because writes were dropped in between.
-    pub fn wrote(&mut self, started: u64, now: u64, record: Record) {
+    pub(crate) fn wrote(&mut self, started: u64, now: u64, record: Record) {
         if self.deadline().is_some_and(|deadline| now >= deadline) {
             self.lost = Some("the Lease was renewed after the deadline");
         }
@@ -181,7 +181,7 @@ impl Elector {
     }
 
     /// Records a failed read or write. `conflict` means that another client updated the Lease.
-    pub fn failed(&mut self, now: u64, conflict: bool) {
+    pub(crate) fn failed(&mut self, now: u64, conflict: bool) {
         // Other failures leave the outcome of a write unknown, so always read again.
         self.stale = true;
         // Retry soon, since a leader's deadline is running, and almost immediately after a conflict.
@@ -195,7 +195,7 @@ impl Elector {
     }
 
     /// Gives up leadership. Returns the write that releases the Lease, if it is held.
-    pub fn release(&mut self) -> Option<Attempt> {
+    pub(crate) fn release(&mut self) -> Option<Attempt> {
         let held = self.leading();
         self.lost = Some("released");
         match &self.seen {

@@ -6,7 +6,7 @@
 //! A process that loses the Lease stands by and tries again. The database is also fenced by an epoch token
 //! that changes with every term (see docs/design/architecture.md).
 
-pub mod elector;
+pub(crate) mod elector;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -24,7 +24,7 @@ pub use elector::Timing;
 use elector::{Attempt, Elector, Next, Record};
 
 /// Name of the Lease, as in Kube-OVN.
-pub const LEASE_NAME: &str = "kube-ovn-controller";
+pub(crate) const LEASE_NAME: &str = "kube-ovn-controller";
 
 /// Timeout of a Lease request. Two attempts fit in the renew deadline.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
@@ -117,7 +117,7 @@ impl LeaderGuard {
     }
 
     /// Revokes the permission.
-    pub fn revoke(&self) {
+    pub(crate) fn revoke(&self) {
         self.until_ms.store(0, Ordering::Release);
     }
 

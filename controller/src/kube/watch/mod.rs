@@ -25,10 +25,9 @@ use tokio_util::task::TaskTracker;
 
 use crate::kube::client::Api;
 use crate::telemetry::metrics::Statuses;
-use controller_core::model::facts::Kind;
+use controller_core::model::compiled::Kind;
 use controller_core::model::io::Input;
 use controller_core::model::resource::Resource;
-use controller_core::model::update::Update;
 
 /// Maximum duration of one watch request.
 pub const WINDOW: Duration = Duration::from_secs(30);
@@ -42,26 +41,6 @@ pub struct Delivery {
     pub at: Instant,
     /// The input.
     pub input: Input,
-}
-
-/// Like [`Delivery`], with the core's own form of objects.
-pub(crate) struct Received {
-    pub(crate) at: Instant,
-    pub(crate) update: Update,
-}
-
-impl From<Delivery> for Received {
-    fn from(delivery: Delivery) -> Self {
-        Self { at: delivery.at, update: delivery.input.into() }
-    }
-}
-
-/// Where watches send what they receive.
-#[derive(Clone)]
-pub(crate) enum Outlet {
-    Updates(mpsc::Sender<Received>),
-    /// For callers of [`Watches::start`].
-    Inputs(mpsc::Sender<Delivery>),
 }
 
 /// Triggers relists. Cheap to clone.
@@ -96,15 +75,6 @@ impl Watches {
         api: &Api,
         resources: Vec<Resource>,
         inputs: &mpsc::Sender<Delivery>,
-        stop: &CancellationToken,
-    ) -> Self {
-        Self::spawn(api, resources, &Outlet::Inputs(inputs.clone()), stop)
-    }
-
-    pub(crate) fn spawn(
-        api: &Api,
-        resources: Vec<Resource>,
-        inputs: &Outlet,
         stop: &CancellationToken,
     ) -> Self {
         let statuses = Statuses::default();

@@ -15,13 +15,12 @@ use tracing::{debug, info, warn};
 
 use super::envelope::{Discovery, Page, escape};
 use super::{Delivery, Statuses};
-use super::{Outlet, Received};
 use crate::kube::client::{Api, ApiError};
 use controller_core::model::decode::{BadObject, Decoder};
 use controller_core::model::io::Input;
-use controller_core::model::objects::fingerprint;
 use controller_core::model::resource::Resource;
-use controller_core::model::update::{Decoded, Update};
+use controller_core::model::watched::Object;
+use controller_core::model::watched::fingerprint;
 
 /// Objects per page of a list.
 const PAGE: usize = 500;
@@ -59,10 +58,10 @@ type Key = (Arc<str>, Arc<str>);
 pub(super) struct Watch {
     api: Api,
     resource: Resource,
-    inputs: Outlet,
+    inputs: mpsc::Sender<Delivery>,
     statuses: Statuses,
     decoder: Decoder,
-    objects: HashMap<Key, Decoded>,
+    objects: HashMap<Key, Object>,
     checksum: u64,
     version: Option<String>,
     failures: u32,
@@ -99,7 +98,7 @@ impl Watch {
     pub(super) fn new(
         api: Api,
         resource: Resource,
-        inputs: Outlet,
+        inputs: mpsc::Sender<Delivery>,
         statuses: Statuses,
         requested: watch::Receiver<u64>,
     ) -> Self {
@@ -242,7 +241,7 @@ impl Watch {
         {
             self.announced_forbidden = true;
             warn!(kind = kind.plural(), "listing this kind is forbidden; its rows stay as they are");
-            self.send(Update::Unreadable(kind)).await?;
+            self.send(Input::Unreadable(kind)).await?;
             self.statuses.with(kind, |status| status.loaded = true);
         }
         Ok(())
@@ -272,7 +271,7 @@ impl Watch {
             }
             // An empty list would start writes that cannot succeed.
             if !self.only_generated() {
-                self.send(Update::Listed(kind, self.objects.values().cloned().collect())).await?;
+                self.send(Input::Listed(kind, self.objects.values().cloned().collect())).await?;
             }
             self.publish_content();
         }
@@ -303,26 +302,15 @@ impl Watch {
 
     /// Waits until the core's queue has room for an object of this many bytes.
     async fn wait_for_room(&self, bytes: usize) -> Result<(), Closed> {
-        async fn wait<T>(queue: &mpsc::Sender<T>) -> Result<(), Closed> {
-            let free = queue.max_capacity().saturating_sub(SHORT_QUEUE);
-            queue.reserve_many(free).await.map(drop).map_err(|_| Closed)
+        if bytes < LARGE_OBJECT {
+            return Ok(());
         }
-        match &self.inputs {
-            _ if bytes < LARGE_OBJECT => Ok(()),
-            Outlet::Updates(queue) => wait(queue).await,
-            Outlet::Inputs(queue) => wait(queue).await,
-        }
+        let free = self.inputs.max_capacity().saturating_sub(SHORT_QUEUE);
+        self.inputs.reserve_many(free).await.map(drop).map_err(|_| Closed)
     }
 
-    async fn send(&self, update: impl Into<Update>) -> Result<(), Closed> {
-        let at = Instant::now();
-        let update: Update = update.into();
-        match &self.inputs {
-            Outlet::Updates(sender) => sender.send(Received { at, update }).await.map_err(|_| Closed),
-            Outlet::Inputs(sender) => {
-                sender.send(Delivery { at, input: update.into() }).await.map_err(|_| Closed)
-            }
-        }
+    async fn send(&self, input: Input) -> Result<(), Closed> {
+        self.inputs.send(Delivery { at: Instant::now(), input }).await.map_err(|_| Closed)
     }
 
     /// A kind is missing only if the cluster serves none of its versions.
@@ -341,7 +329,7 @@ impl Watch {
         let kind = self.resource.kind;
         let requested = *self.requested.borrow();
         self.discover().await?;
-        let mut objects: HashMap<Key, Decoded> = HashMap::new();
+        let mut objects: HashMap<Key, Object> = HashMap::new();
         let mut next: Option<String> = None;
         let mut count = PAGE;
         let version = loop {
@@ -388,7 +376,7 @@ impl Watch {
         self.version = Some(version.clone());
         (self.announced_absent, self.missed) = (false, 0);
         let listed = self.objects.values().cloned().collect();
-        self.send(Update::Listed(kind, listed)).await?;
+        self.send(Input::Listed(kind, listed)).await?;
         if requested != self.delivered {
             self.delivered = requested;
             self.send(Input::Fresh(kind, requested)).await?;
@@ -432,7 +420,7 @@ impl From<Closed> for Stop {
     }
 }
 
-fn key(object: &Decoded) -> Key {
+fn key(object: &Object) -> Key {
     let meta = object.meta();
     (meta.namespace.clone(), meta.name.clone())
 }

@@ -19,41 +19,41 @@ use ovsdb::{Operation, Replica, Row, Value};
 use crate::telemetry::metrics::Nodes;
 
 /// Table of chassis.
-pub const TABLE: &str = "Chassis";
+pub(crate) const TABLE: &str = "Chassis";
 /// Table of per-chassis state, keyed by chassis name.
 pub const PRIVATE: &str = "Chassis_Private";
 
 /// Pending chassis changes.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Plan {
+pub(crate) struct Plan {
     /// Chassis to be tagged, with their nodes.
-    pub tags: Vec<(String, Arc<str>)>,
+    pub(crate) tags: Vec<(String, Arc<str>)>,
     /// Chassis to be deleted.
-    pub removals: Vec<Removal>,
+    pub(crate) removals: Vec<Removal>,
     /// Chassis claimed by several nodes, as (chassis, owner, other node).
-    pub conflicts: BTreeSet<(Arc<str>, Arc<str>, Arc<str>)>,
+    pub(crate) conflicts: BTreeSet<(Arc<str>, Arc<str>, Arc<str>)>,
 }
 
 /// A chassis to be deleted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Removal {
+pub(crate) struct Removal {
     /// Its name.
     pub chassis: String,
     /// The node it belonged to.
     pub node: Arc<str>,
     /// The node's current chassis; `None` if the node was deleted or lost its address.
-    pub successor: Option<Arc<str>>,
+    pub(crate) successor: Option<Arc<str>>,
 }
 
 impl Plan {
     /// Nothing to write.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.tags.is_empty() && self.removals.is_empty()
     }
 
     /// All changes as one transaction, since ovn-northd does a full recompute after each change to a
     /// chassis's external_ids.
-    pub fn operations(&self) -> Vec<Operation> {
+    pub(crate) fn operations(&self) -> Vec<Operation> {
         let tags = self.tags.iter().map(|(chassis, node)| {
             Operation::mutate(TABLE)
                 .by("name", Value::string(&**chassis))
@@ -84,7 +84,7 @@ fn node_of(row: &Row) -> Option<&str> {
 }
 
 /// Computes the changes needed for all nodes and chassis.
-pub fn plan(nodes: &Nodes, replica: &Replica) -> Plan {
+pub(crate) fn plan(nodes: &Nodes, replica: &Replica) -> Plan {
     let mut plan = Plan::default();
     let Some(table) = replica.table(TABLE) else { return plan };
     let rows: BTreeMap<&str, &Row> =
@@ -133,7 +133,7 @@ pub fn plan(nodes: &Nodes, replica: &Replica) -> Plan {
 
 /// Backoff for deleting a chassis that a running ovn-controller keeps recreating.
 #[derive(Debug, Default)]
-pub struct RemovalBackoff {
+pub(crate) struct RemovalBackoff {
     removed: BTreeMap<String, (u32, u64)>,
 }
 
@@ -142,7 +142,7 @@ const PAUSE_MS: (u64, u64) = (1_000, 60_000);
 
 impl RemovalBackoff {
     /// Drops removals that are in backoff and returns when the next one is due.
-    pub fn filter(&mut self, now_ms: u64, plan: &mut Plan) -> Option<u64> {
+    pub(crate) fn filter(&mut self, now_ms: u64, plan: &mut Plan) -> Option<u64> {
         let mut next: Option<u64> = None;
         plan.removals.retain(|removal| match self.removed.get(&removal.chassis) {
             Some((_, until)) if *until > now_ms => {
@@ -155,7 +155,7 @@ impl RemovalBackoff {
     }
 
     /// Records that these chassis were deleted.
-    pub fn removed(&mut self, now_ms: u64, removals: &[Removal]) {
+    pub(crate) fn removed(&mut self, now_ms: u64, removals: &[Removal]) {
         // Reset the backoff of chassis that stayed deleted.
         self.removed.retain(|_, (_, until)| *until + PAUSE_MS.1 > now_ms);
         for removal in removals {

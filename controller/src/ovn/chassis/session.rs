@@ -18,7 +18,7 @@ use crate::flags::settings::Settings;
 use crate::kube::events::Recorder;
 use crate::kube::leader_election::LeaderGuard;
 use crate::telemetry::metrics::{Metrics, Nodes, Shared};
-use controller_core::model::facts::{EventFact, Gate, Kind, ObjectRef};
+use controller_core::model::compiled::{EventFact, Gate, Kind, ObjectRef};
 
 /// Database name.
 const DATABASE: &str = "OVN_Southbound";
@@ -42,13 +42,13 @@ pub fn options(settings: &Settings) -> Result<Option<Options>, String> {
 }
 
 /// Dependencies of the session.
-pub struct Parts {
+pub(crate) struct Parts {
     /// Nodes, `None` until they are listed.
     pub nodes: watch::Receiver<Option<Arc<Nodes>>>,
     /// The permission to write.
     pub authority: LeaderGuard,
     /// For events about nodes.
-    pub recorder: Recorder,
+    pub(crate) recorder: Recorder,
     /// For the number of deleted chassis.
     pub metrics: Arc<Metrics>,
     /// For diagnostics.
@@ -67,7 +67,7 @@ struct Reconciler {
 }
 
 /// Runs until `stop`.
-pub async fn run(options: Options, parts: Parts, stop: CancellationToken) {
+pub(crate) async fn run(options: Options, parts: Parts, stop: CancellationToken) {
     let (session, mut events) = Session::connect(options);
     let mut tunnels = parts.shared.tunnels.subscribe();
     let mut reconciler = Reconciler {
@@ -145,7 +145,7 @@ impl Reconciler {
                 (self.in_flight, self.replica) = (None, None);
                 false
             }
-            Event::SchemaChanged { .. } | Event::Lock { .. } => false,
+            Event::SchemaChanged { .. } => false,
             Event::Resync { reason } => {
                 warn!(reason, "southbound database out of sync; reloading");
                 self.replica = None;

@@ -16,15 +16,16 @@ use prometheus_client::registry::Registry;
 
 use controller_core::model::io::{KubeError, KubeWrite};
 
-pub(crate) use shared::Tunnels;
-pub use shared::{Database, NodeChassis, Nodes, Shared, Snapshot, Southbound};
+#[cfg(test)]
+pub(crate) use shared::NodeChassis;
+pub(crate) use shared::{Nodes, Shared, Snapshot, Tunnels};
 pub use watches::{Statuses, WatchStatus};
 
 type Labels = Vec<(&'static str, String)>;
 type Histograms = Family<Labels, Histogram, fn() -> Histogram>;
 
 /// All metrics of the process.
-pub struct Metrics {
+pub(crate) struct Metrics {
     registry: Registry,
     api_writes: Family<Labels, Counter>,
     api_latency: Histograms,
@@ -59,7 +60,7 @@ impl Default for Metrics {
 
 impl Metrics {
     /// Creates the registry. [`Metrics::with_state`] adds the metrics that are read at scrape time.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let mut metrics = Self {
             registry: Registry::default(),
             api_writes: Family::default(),
@@ -118,12 +119,12 @@ impl Metrics {
     }
 
     /// Adds the metrics that are read at scrape time.
-    pub fn with_state(mut self, shared: Shared, watches: Statuses) -> Self {
+    pub(crate) fn with_state(mut self, shared: Shared, watches: Statuses) -> Self {
         self.registry.register_collector(Box::new(state::State { shared, watches }));
         self
     }
 
-    pub(crate) fn with_certificates(mut self, certificates: secure::Expiry) -> Self {
+    pub(crate) fn with_certificates(mut self, certificates: runtime::serve::Expiry) -> Self {
         self.registry.register_collector(Box::new(certificates));
         self
     }
@@ -132,14 +133,14 @@ impl Metrics {
     ///
     /// # Errors
     /// If a metric cannot be encoded.
-    pub fn encode(&self) -> Result<String, fmt::Error> {
+    pub(crate) fn encode(&self) -> Result<String, fmt::Error> {
         let mut text = String::new();
         prometheus_client::encoding::text::encode(&mut text, &self.registry)?;
         Ok(text)
     }
 
     /// Counts a finished write to the API server.
-    pub fn kube_write(&self, write: &KubeWrite, result: &Result<(), KubeError>) {
+    pub(crate) fn kube_write(&self, write: &KubeWrite, result: &Result<(), KubeError>) {
         let (object, verb) = match write {
             KubeWrite::Patch { object, status: true, .. } => (object, "patch_status"),
             KubeWrite::Patch { object, .. } => (object, "patch"),
@@ -163,13 +164,13 @@ impl Metrics {
     }
 
     /// Observes a request to the API server.
-    pub fn api_request(&self, verb: &str, path: &str, took: Duration) {
+    pub(crate) fn api_request(&self, verb: &str, path: &str, took: Duration) {
         let labels = vec![("verb", verb.to_owned()), ("url", runtime::kube::path_template(path))];
         self.api_latency.get_or_create(&labels).observe(took.as_secs_f64());
     }
 
     /// Observes a completed transaction. `result` is `ok` or the kind of error.
-    pub fn transaction(&self, took: Duration, result: &str) {
+    pub(crate) fn transaction(&self, took: Duration, result: &str) {
         self.transactions.get_or_create(&vec![("result", result.to_owned())]).inc();
         let code = if result == "ok" { "0" } else { "1" };
         let labels = vec![
@@ -181,29 +182,29 @@ impl Metrics {
     }
 
     /// Counts a Kubernetes event: `sent`, `aggregated`, `limited`, `overflow` or `failed`.
-    pub fn event(&self, outcome: &'static str) {
+    pub(crate) fn event(&self, outcome: &'static str) {
         self.events.get_or_create(&vec![("outcome", outcome.to_owned())]).inc();
     }
 
     /// Records options that stock OVN does not honour.
-    pub fn patched_options(&self, names: &[&'static str]) {
+    pub(crate) fn patched_options(&self, names: &[&'static str]) {
         for name in names {
             self.patched.get_or_create(&vec![("option", (*name).to_owned())]).set(1);
         }
     }
 
     /// Counts a deleted chassis.
-    pub fn chassis_removed(&self) {
+    pub(crate) fn chassis_removed(&self) {
         self.chassis_removed.inc();
     }
 
     /// Observes the time of a batch.
-    pub fn handled(&self, took: Duration) {
+    pub(crate) fn handled(&self, took: Duration) {
         self.handle.observe(took.as_secs_f64());
     }
 
     /// Records the Lease holder.
-    pub fn lease_holder(&self, holder: &str) {
+    pub(crate) fn lease_holder(&self, holder: &str) {
         self.holder.clear();
         if !holder.is_empty() {
             self.holder.get_or_create(&vec![("holder", holder.to_owned())]).set(1);
@@ -214,7 +215,7 @@ impl Metrics {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use controller_core::model::facts::{Kind, ObjectRef};
+    use controller_core::model::compiled::{Kind, ObjectRef};
     use controller_core::model::io::Input;
 
     #[test]
@@ -224,23 +225,23 @@ mod tests {
             "spec": {"cidrBlock": "10.1.0.0/16", "protocol": "IPv4"},
             "status": {"v4availableIPs": 7, "v4usingIPs": 3}});
         let subnet =
-            controller_core::model::decode::Decoder::new(Kind::Subnet).object(&subnet.to_string()).unwrap();
+            controller_core::model::decode::Decoder::new(Kind::Subnet).decode(&subnet.to_string()).unwrap();
         shared.observe(&Input::Listed(Kind::Subnet, vec![subnet]));
         let central = serde_json::json!({"metadata": {"name": "s2", "uid": "u"},
             "spec": {"cidrBlock": "10.2.0.0/16,fd02::/64", "protocol": "Dual", "gatewayType": "centralized",
                 "gatewayNode": "n1,n2", "enableEcmp": true, "excludeIps": ["10.2.0.1", "10.2.0.9..10.2.0.12", "fd02::1"]},
             "status": {"activateGateway": "n1", "v4availableIPrange": "10.2.0.4-10.2.0.8", "v4usingIPrange": "10.2.0.2-10.2.0.3"}});
         let central =
-            controller_core::model::decode::Decoder::new(Kind::Subnet).object(&central.to_string()).unwrap();
+            controller_core::model::decode::Decoder::new(Kind::Subnet).decode(&central.to_string()).unwrap();
         shared.observe(&Input::Applied(central));
         let node = serde_json::json!({"metadata": {"name": "n1", "uid": "u",
             "annotations": {"ovn.kubernetes.io/ip_address": "100.64.0.2,fd00:100::2"}}});
         let node =
-            controller_core::model::decode::Decoder::new(Kind::Node).object(&node.to_string()).unwrap();
+            controller_core::model::decode::Decoder::new(Kind::Node).decode(&node.to_string()).unwrap();
         shared.observe(&Input::Listed(Kind::Node, vec![node]));
         let ip = serde_json::json!({"metadata": {"name": "a-0.web", "uid": "u"},
             "spec": {"podName": "a-0", "namespace": "web", "subnet": "s2", "v4IpAddress": "10.2.0.2", "v6IpAddress": "fd02::2"}});
-        let ip = controller_core::model::decode::Decoder::new(Kind::Ip).object(&ip.to_string()).unwrap();
+        let ip = controller_core::model::decode::Decoder::new(Kind::Ip).decode(&ip.to_string()).unwrap();
         shared.observe(&Input::Applied(ip));
         let metrics = Metrics::new().with_state(shared, Statuses::default());
         metrics.api_request("GET", "/api/v1/pods", Duration::from_millis(3));

@@ -7,15 +7,17 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use controller_core::model::facts::{Kind, ObjectRef};
+use controller_core::model::compiled::{Kind, ObjectRef};
 use controller_core::model::io::Input;
-use controller_core::model::objects::{Ip, Subnet};
-use controller_core::model::update::{Decoded, Update};
+use controller_core::model::kinds::Typed;
+use controller_core::model::validate::subnet_in_effect;
+use controller_core::model::watched::Object;
+use controller_core::model::watched::{Ip, Subnet};
 use controller_core::pipeline::Counters;
 
 /// The parts of a Node that chassis tagging and gateway probes need.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NodeChassis {
+pub(crate) struct NodeChassis {
     /// UID.
     pub uid: Arc<str>,
     /// The `ovn.kubernetes.io/chassis` annotation, set by the daemon.
@@ -25,35 +27,35 @@ pub struct NodeChassis {
 }
 
 /// All nodes by name.
-pub type Nodes = BTreeMap<Arc<str>, NodeChassis>;
+pub(crate) type Nodes = BTreeMap<Arc<str>, NodeChassis>;
 
 /// The comma-separated tunnel addresses of each Ready node; `None` if its daemon has announced none.
 pub(crate) type Tunnels = BTreeMap<Arc<str>, Option<Arc<str>>>;
 
 /// What the event loop publishes after a batch.
 #[derive(Clone, Debug, Default)]
-pub struct Snapshot {
+pub(crate) struct Snapshot {
     /// The core's counters.
     pub counters: Counters,
     /// The core has received every list and the database.
     pub ready: bool,
     /// The core is writing to the database.
-    pub leading: bool,
+    pub(crate) leading: bool,
     /// This process holds the Lease.
     pub elected: bool,
     /// Transactions in flight.
-    pub transactions_in_flight: usize,
+    pub(crate) transactions_in_flight: usize,
     /// Kubernetes writes in flight or queued.
-    pub writes_in_flight: usize,
+    pub(crate) writes_in_flight: usize,
     /// How long the last input was queued.
-    pub lag: Duration,
+    pub(crate) lag: Duration,
     /// When the loop published this.
     pub at: Option<Instant>,
 }
 
 /// State published by the event loop. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub struct Shared {
+pub(crate) struct Shared {
     snapshot: Arc<Mutex<Snapshot>>,
     loop_thread: Arc<OnceLock<i32>>,
     pub(super) subnets: Arc<Mutex<BTreeMap<Arc<str>, Arc<Subnet>>>>,
@@ -71,46 +73,46 @@ pub struct Shared {
 
 /// State of the southbound session.
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
-pub struct Southbound {
+pub(crate) struct Southbound {
     /// Connected and loaded.
     pub synced: bool,
     /// The server in use.
     pub endpoint: Option<String>,
     /// Why the last connection ended.
-    pub last_error: Option<String>,
+    pub(crate) last_error: Option<String>,
     /// Chassis in the database.
     pub chassis: usize,
     /// Chassis deleted since the start.
-    pub removed: u64,
+    pub(crate) removed: u64,
     /// Chassis claimed by several nodes.
-    pub conflicts: Vec<String>,
+    pub(crate) conflicts: Vec<String>,
 }
 
 /// State of the northbound session.
 #[derive(Clone, Debug, Default)]
-pub struct Database {
+pub(crate) struct Database {
     /// Connected and loaded.
     pub synced: bool,
     /// The server in use.
     pub endpoint: Option<String>,
     /// Why the last connection ended.
-    pub last_error: Option<String>,
+    pub(crate) last_error: Option<String>,
     /// Connections so far.
     pub connections: u64,
     /// Losses of sync so far.
-    pub resyncs: u64,
+    pub(crate) resyncs: u64,
     /// Columns the server lacks.
     pub missing: Vec<String>,
 }
 
 impl Shared {
     /// The latest snapshot.
-    pub fn snapshot(&self) -> Snapshot {
+    pub(crate) fn snapshot(&self) -> Snapshot {
         self.snapshot.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Publishes a snapshot.
-    pub fn publish(&self, snapshot: Snapshot) {
+    pub(crate) fn publish(&self, snapshot: Snapshot) {
         *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner) = snapshot;
     }
 
@@ -124,48 +126,48 @@ impl Shared {
     }
 
     /// The database session.
-    pub fn database(&self) -> Database {
+    pub(crate) fn database(&self) -> Database {
         self.database.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Updates the state of the northbound session.
-    pub fn set_database(&self, change: impl FnOnce(&mut Database)) {
+    pub(crate) fn set_database(&self, change: impl FnOnce(&mut Database)) {
         change(&mut self.database.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
     /// The last observed Lease holder; empty if there is none.
-    pub fn holder(&self) -> String {
+    pub(crate) fn holder(&self) -> String {
         self.holder.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Records the Lease holder.
-    pub fn set_holder(&self, holder: &str) {
+    pub(crate) fn set_holder(&self, holder: &str) {
         holder.clone_into(&mut self.holder.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
     /// The southbound session.
-    pub fn southbound(&self) -> Southbound {
+    pub(crate) fn southbound(&self) -> Southbound {
         self.southbound.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Updates the state of the southbound session.
-    pub fn set_southbound(&self, change: impl FnOnce(&mut Southbound)) {
+    pub(crate) fn set_southbound(&self, change: impl FnOnce(&mut Southbound)) {
         change(&mut self.southbound.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
     /// Calls `read` with the cached subnets.
-    pub fn with_subnets<T>(&self, read: impl FnOnce(&BTreeMap<Arc<str>, Arc<Subnet>>) -> T) -> T {
+    pub(crate) fn with_subnets<T>(&self, read: impl FnOnce(&BTreeMap<Arc<str>, Arc<Subnet>>) -> T) -> T {
         read(&self.subnets.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Nodes and their chassis, `None` until they are listed.
-    pub fn nodes(&self) -> watch::Receiver<Option<Arc<Nodes>>> {
+    pub(crate) fn nodes(&self) -> watch::Receiver<Option<Arc<Nodes>>> {
         self.nodes.subscribe()
     }
 
     /// Updates the caches of nodes, notifying subscribers only of changes.
-    fn observe_nodes(&self, update: &Update) {
-        let chassis = |node: &Decoded| {
+    fn observe_nodes(&self, input: &Input) {
+        let chassis = |node: &Object| {
             let meta = node.meta();
             Some(NodeChassis {
                 uid: meta.uid.clone(),
@@ -173,15 +175,16 @@ impl Shared {
                 join: meta.annotations.get(crds::keys::IP_ADDRESS).cloned().unwrap_or_default(),
             })
         };
-        let tunnel_ips = |node: &Decoded| {
-            node.is_ready_node().then(|| node.meta().annotations.get(crds::keys::TUNNEL_IPS).cloned())
+        let tunnel_ips = |node: &Object| {
+            matches!(node, Object::Node(node) if node.ready)
+                .then(|| node.meta().annotations.get(crds::keys::TUNNEL_IPS).cloned())
         };
-        self.tunnels.send_if_modified(|tunnels| follow(tunnels, update, tunnel_ips));
+        self.tunnels.send_if_modified(|tunnels| follow(tunnels, input, tunnel_ips));
         self.nodes.send_if_modified(|nodes| {
-            if matches!(update, Update::Listed(..)) {
+            if matches!(input, Input::Listed(..)) {
                 *nodes = Some(Arc::default());
             }
-            nodes.as_mut().is_some_and(|nodes| follow(Arc::make_mut(nodes), update, chassis))
+            nodes.as_mut().is_some_and(|nodes| follow(Arc::make_mut(nodes), input, chassis))
         });
     }
 
@@ -196,65 +199,80 @@ impl Shared {
         self.link_nodes.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
     }
 
-    fn observe_gateways(&self, update: &Update) {
+    fn observe_gateways(&self, input: &Input) {
         let mut gateways = self.replica_nodes.lock().unwrap_or_else(PoisonError::into_inner);
-        let objects = match update {
-            Update::Applied(object) => std::slice::from_ref(object),
-            Update::Input(Input::Deleted(object)) => return drop(gateways.remove(object)),
-            Update::Listed(kind, objects) => {
+        let objects = match input {
+            Input::Applied(object) => std::slice::from_ref(object),
+            Input::Deleted(object) => return drop(gateways.remove(object)),
+            Input::Listed(kind, objects) => {
                 gateways.retain(|object, _| object.kind != *kind);
                 objects
             }
             _ => return,
         };
         for object in objects {
-            let nodes = object.gateway_nodes().filter(|nodes| nodes.len() > 1);
+            let nodes = gateway_nodes(object).filter(|nodes| nodes.len() > 1);
             gateways.insert(object.reference(), nodes.unwrap_or_default().to_vec());
         }
     }
 
     /// Updates the caches of subnets, IPs, nodes and gateways.
-    pub(crate) fn observe_update(&self, update: &Update) {
-        let kind = match update {
-            Update::Applied(object) => object.reference().kind,
-            Update::Input(Input::Deleted(object)) => object.kind,
-            Update::Listed(kind, _) => *kind,
+    pub(crate) fn observe(&self, input: &Input) {
+        let kind = match input {
+            Input::Applied(object) => object.reference().kind,
+            Input::Deleted(object) => object.kind,
+            Input::Listed(kind, _) => *kind,
             _ => return,
         };
         match kind {
-            Kind::Node => self.observe_nodes(update),
-            Kind::VpcNatGateway | Kind::VpcEgressGateway => self.observe_gateways(update),
+            Kind::Node => self.observe_nodes(input),
+            Kind::VpcNatGateway | Kind::VpcEgressGateway => self.observe_gateways(input),
             Kind::Vip => {
                 let mut links = self.link_nodes.lock().unwrap_or_else(PoisonError::into_inner);
-                follow(&mut links, update, Decoded::link_node);
+                follow(&mut links, input, link_node);
             }
             Kind::Ip => {
                 let mut ips = self.ips.lock().unwrap_or_else(PoisonError::into_inner);
-                follow(&mut ips, update, |ip| ip.as_ip().cloned());
+                follow(&mut ips, input, |object| Ip::of(object).cloned());
             }
             Kind::Subnet => {
                 let mut subnets = self.subnets.lock().unwrap_or_else(PoisonError::into_inner);
-                follow(&mut subnets, update, Decoded::accepted_subnet);
+                follow(&mut subnets, input, |object| Subnet::of(object).map(subnet_in_effect));
             }
             _ => {}
         }
     }
 }
 
-/// Applies an update to a cache of one cluster-scoped kind, and returns whether it may have changed.
+/// For a NAT or egress gateway, the nodes of its pods.
+fn gateway_nodes(object: &Object) -> Option<&[String]> {
+    match object {
+        Object::VpcNatGateway(gateway) => Some(&gateway.status.workload.nodes),
+        Object::VpcEgressGateway(gateway) => Some(&gateway.status.workload.nodes),
+        _ => None,
+    }
+}
+
+/// For the Vip of a service link or of an EgressIP's next hop, the node that carries it.
+fn link_node(vip: &Object) -> Option<Arc<str>> {
+    let annotation = |key| vip.meta().annotations.get(key).cloned();
+    annotation(crds::keys::SERVICE_LINK_NODE).or_else(|| annotation(crds::keys::EGRESS_NODE))
+}
+
+/// Applies an input to a cache of one cluster-scoped kind, and returns whether it may have changed.
 /// Objects without a `value` are left out.
 fn follow<V: Clone + PartialEq>(
     cache: &mut BTreeMap<Arc<str>, V>,
-    update: &Update,
-    value: impl Fn(&Decoded) -> Option<V>,
+    input: &Input,
+    value: impl Fn(&Object) -> Option<V>,
 ) -> bool {
-    match update {
-        Update::Applied(object) => match value(object) {
+    match input {
+        Input::Applied(object) => match value(object) {
             Some(new) => cache.insert(object.meta().name.clone(), new.clone()) != Some(new),
             None => cache.remove(&object.meta().name).is_some(),
         },
-        Update::Input(Input::Deleted(object)) => cache.remove(&object.name).is_some(),
-        Update::Listed(_, objects) => {
+        Input::Deleted(object) => cache.remove(&object.name).is_some(),
+        Input::Listed(_, objects) => {
             *cache = objects
                 .iter()
                 .filter_map(|object| Some((object.meta().name.clone(), value(object)?)))

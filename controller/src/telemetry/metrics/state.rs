@@ -9,7 +9,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
 use super::{Labels, Shared, Statuses};
-use controller_core::model::facts::Kind;
+use controller_core::model::compiled::Kind;
 use controller_core::pipeline::Counters;
 
 /// State that is read at scrape time.

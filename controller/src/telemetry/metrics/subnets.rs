@@ -10,7 +10,7 @@ use prometheus_client::encoding::DescriptorEncoder;
 
 use super::Labels;
 use super::state::State;
-use controller_core::model::objects::Subnet;
+use controller_core::model::watched::Subnet;
 
 /// Maximum number of IP objects exported individually, to bound the cost of a scrape.
 const ASSIGNED: usize = 20_000;

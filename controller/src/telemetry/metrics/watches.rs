@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::time::Instant;
 
-use controller_core::model::facts::Kind;
+use controller_core::model::compiled::Kind;
 
 /// The state of one watch.
 #[derive(Clone, Debug)]
@@ -18,7 +18,7 @@ pub struct WatchStatus {
     pub proof: Option<Instant>,
     /// Number of cached objects.
     pub objects: usize,
-    /// Order-independent sum of each object's [`controller_core::model::objects::fingerprint`].
+    /// Order-independent sum of each object's [`controller_core::model::watched::fingerprint`].
     pub checksum: u64,
     /// The last resource version seen.
     pub version: String,

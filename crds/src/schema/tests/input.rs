@@ -4,7 +4,8 @@ use regex::Regex;
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use crate::schema::{KEYWORDS, all};
+use crate::KINDS;
+use crate::schema::KEYWORDS;
 use crate::spelling::normalize;
 
 #[derive(Clone, Debug)]
@@ -47,9 +48,8 @@ impl Field {
 
 fn fields() -> Vec<Field> {
     let mut fields = Vec::new();
-    for definition in all().into_iter().filter(|definition| definition.info.kind != "IP") {
-        Field { kind: definition.info.kind, path: Vec::new(), schema: definition.spec.0.into() }
-            .collect(&mut fields);
+    for info in KINDS.iter().filter(|info| info.kind != "IP") {
+        Field { kind: info.kind, path: Vec::new(), schema: info.spec_schema() }.collect(&mut fields);
     }
     fields
 }
@@ -82,9 +82,9 @@ fn every_keyword_may_have_any_letter_case() {
 
 #[test]
 fn no_refusal_prints_a_regular_expression() {
-    for definition in all() {
-        let text = definition.to_json().to_string();
-        assert!(!text.contains("\"pattern\"") && !text.contains("x-weir"), "{}", definition.info.kind);
+    for info in KINDS {
+        let text = info.definition().to_string();
+        assert!(!text.contains("\"pattern\"") && !text.contains("x-weir"), "{}", info.kind);
     }
     for field in fields() {
         assert!(!field.rules("message").concat().contains(['^', '$', '[', '\\', '|']), "{field:?}");

@@ -97,7 +97,8 @@ async fn serve(observer: &Arc<Observer>) -> Result<()> {
     for address in pod_addresses().await? {
         listeners.push(TcpListener::bind(SocketAddr::new(address, PORT)).await?);
     }
-    let servers = listeners.into_iter().map(|it| secure::http(it, router.clone(), CancellationToken::new()));
+    let servers =
+        listeners.into_iter().map(|it| runtime::serve::http(it, router.clone(), CancellationToken::new()));
     servers.collect::<tokio::task::JoinSet<_>>().join_all().await;
     Ok(())
 }

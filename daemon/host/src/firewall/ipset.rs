@@ -98,11 +98,11 @@ pub struct SavedSet {
     /// `inet` or `inet6`.
     pub family: String,
     /// Limit of elements.
-    pub max_elements: Option<u32>,
+    pub(crate) max_elements: Option<u32>,
     /// Elements that are addresses or prefixes.
     pub entries: BTreeSet<IpNet>,
     /// Elements of any other form; a set that has them is out of date.
-    pub odd: BTreeSet<String>,
+    pub(crate) odd: BTreeSet<String>,
 }
 
 impl SavedSet {

@@ -15,14 +15,12 @@ mod ruleset;
 
 pub use backend::{Backend, legacy_tables_in_use};
 pub use command::{Error, Result, Tools};
-pub use counts::{IpsetCounts, ipset_counts};
+pub use counts::ipset_counts;
 pub use diff::{Learned, TableChange, diff, render};
-pub use ipset::{
-    SavedSet, SavedSets, SetChange, SetConflict, SetKind, SetPlan, SetSpec, parse_save, plan_sets,
-};
+pub use ipset::{SavedSets, SetPlan, SetSpec, parse_save, plan_sets};
 pub use nftables::NftTable;
 pub use probe::{Fingerprint, Probe};
 pub(crate) use ruleset::is_kept;
-pub use ruleset::{DesiredTable, Jump, Obsolete, Rule, Saved, SavedTable, Table, parse_rules};
+pub use ruleset::{DesiredTable, Jump, Obsolete, Rule, Saved, Table, parse_rules};
 
 pub use crds::net::Family;

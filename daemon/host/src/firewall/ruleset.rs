@@ -197,7 +197,7 @@ pub struct SavedTable {
     /// Chains with rules.
     pub chains: BTreeMap<String, Vec<Rule>>,
     /// Names of chains that are neither built in nor managed.
-    pub foreign: BTreeSet<String>,
+    pub(crate) foreign: BTreeSet<String>,
 }
 
 impl SavedTable {

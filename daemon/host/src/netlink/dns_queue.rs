@@ -30,7 +30,6 @@ const MAX_MESSAGE: usize = 68 << 10;
 
 /// A packet that waits for [`DnsQueue::release`] or [`DnsQueue::discard`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct QueuedPacket {
     /// Its number in the queue.
     pub id: u32,
@@ -42,7 +41,6 @@ pub struct QueuedPacket {
 
 /// The queue of incoming UDP and TCP packets from port 53, and of outgoing UDP packets to it. No call blocks.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct DnsQueue {
     socket: Socket,
     _table: Socket,

@@ -17,7 +17,6 @@ const BUFFER: usize = 4 << 20;
 
 /// The traffic of one direction of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct FlowCounters {
     /// The number of packets.
     pub packets: u64,
@@ -27,7 +26,6 @@ pub struct FlowCounters {
 
 /// The start or the end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct FlowEvent {
     /// The connection.
     pub flow: Flow,

@@ -26,13 +26,9 @@ const OWNER: u32 = 2;
 pub(super) const PREROUTING: u32 = 0;
 pub(super) const OUTPUT: u32 = 3;
 /// `NFT_META_*`, `NFT_PAYLOAD_*_HEADER` and `NFT_CMP_*`.
-pub(super) const MARK: u32 = 3;
-pub(super) const FAMILY: u32 = 15;
 pub(super) const PROTOCOL: u32 = 16;
-pub(super) const NETWORK: u32 = 1;
 pub(super) const TRANSPORT: u32 = 2;
 pub(super) const EQUAL: u32 = 0;
-pub(super) const UNEQUAL: u32 = 1;
 pub(super) const REGISTER: u32 = 1;
 
 /// A base chain.

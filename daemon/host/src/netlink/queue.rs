@@ -13,7 +13,6 @@ use super::wire::messages;
 const COPIED_BYTES: u32 = 128;
 
 /// A bound queue. Dropping it drops the packets that it holds.
-#[non_exhaustive]
 pub struct Queue {
     socket: TokioSocket,
     number: u16,

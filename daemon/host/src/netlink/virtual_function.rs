@@ -11,7 +11,6 @@ use super::{Error, Mac, Netlink, Result};
 
 /// One setting of a virtual function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum VfSetting {
     /// The only MAC that it may use; all zeros for none.
     Mac(Mac),

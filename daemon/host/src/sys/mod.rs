@@ -21,10 +21,10 @@ pub use frame::{
     neighbor_solicitation, unsolicited_neighbour_advertisement,
 };
 pub use heap::{bound_heap, trim_heap};
-pub use hops::{Datagram, receive_with_hops, tell_hops};
+pub use hops::{receive_with_hops, tell_hops};
 pub use inotify::FolderWatch;
 pub use netns::Namespace;
 pub use packet::{ArpSocket, PacketSocket};
 pub use readable::watch_readable;
 pub use sysctl::{SysctlOutcome, boot_id, read_sysctl, write_sysctl};
-pub use xtables::TablesSocket;
+pub(crate) use xtables::TablesSocket;

@@ -83,7 +83,7 @@ impl Namespace {
     }
 
     /// The descriptor.
-    pub fn as_fd(&self) -> BorrowedFd<'_> {
+    pub(crate) fn as_fd(&self) -> BorrowedFd<'_> {
         self.file.as_fd()
     }
 

@@ -34,7 +34,7 @@ const ENTRY_V6: Entry = Entry { next: 142, counters: 152 };
 
 /// A socket for querying one family's tables in the namespace it was opened in.
 #[derive(Debug)]
-pub struct TablesSocket {
+pub(crate) struct TablesSocket {
     socket: Socket,
     level: libc::c_int,
 }
@@ -44,7 +44,7 @@ impl TablesSocket {
     ///
     /// # Errors
     /// As the `socket` system call (needs CAP_NET_RAW).
-    pub fn open(ipv6: bool) -> io::Result<Self> {
+    pub(crate) fn open(ipv6: bool) -> io::Result<Self> {
         let (domain, level) =
             if ipv6 { (Domain::IPV6, libc::IPPROTO_IPV6) } else { (Domain::IPV4, libc::IPPROTO_IP) };
         let socket = Socket::new(domain, Type::RAW, Some(Protocol::from(libc::IPPROTO_RAW)))?;
@@ -56,7 +56,7 @@ impl TablesSocket {
     ///
     /// # Errors
     /// As `getsockopt` (needs CAP_NET_ADMIN).
-    pub fn info(&self, table: &str) -> io::Result<Vec<u8>> {
+    pub(crate) fn info(&self, table: &str) -> io::Result<Vec<u8>> {
         self.ask(GET_INFO, table, None, LENGTH)
     }
 
@@ -64,7 +64,7 @@ impl TablesSocket {
     ///
     /// # Errors
     /// As `getsockopt`; `EAGAIN` while the table is being changed.
-    pub fn rules(&self, table: &str, most: u32) -> io::Result<Option<Vec<u8>>> {
+    pub(crate) fn rules(&self, table: &str, most: u32) -> io::Result<Option<Vec<u8>>> {
         let info = self.info(table)?;
         let size = info.last_chunk().map_or(0, |size| u32::from_ne_bytes(*size));
         if size > most {

@@ -6,7 +6,6 @@ use crate::firewall::{Saved, SavedSets, Table, TableChange, parse_rules, parse_s
 
 /// The tables of one family.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Tables(BTreeMap<Table, BTreeMap<String, Vec<String>>>);
 
 impl Tables {

@@ -5,23 +5,22 @@ use jiff::SignedDuration;
 
 /// The flags that only the kube-proxy replacement reads.
 #[derive(Clone, Debug, PartialEq, Eq, clap::Args)]
-#[non_exhaustive]
 pub struct ProxyFlags {
     /// CIDRs of the local addresses that have NodePorts, instead of the Node's addresses (Weir only).
     #[arg(long, value_delimiter = ',', value_name = "CIDRS")]
-    pub nodeport_addresses: Vec<IpNet>,
+    pub(crate) nodeport_addresses: Vec<IpNet>,
     /// Conntrack entries per CPU core; 0 leaves the node's limit as it is (Weir only).
     #[arg(long, default_value_t = ProxyFlags::default().conntrack_max_per_core)]
-    pub conntrack_max_per_core: u32,
+    pub(crate) conntrack_max_per_core: u32,
     /// The lowest limit of conntrack entries, whatever the number of cores (Weir only).
     #[arg(long, default_value_t = ProxyFlags::default().conntrack_min)]
-    pub conntrack_min: u32,
+    pub(crate) conntrack_min: u32,
     /// Idle timeout of established TCP connections; 0s leaves it as it is (Weir only).
     #[arg(long, default_value = "24h")]
-    pub conntrack_tcp_timeout_established: SignedDuration,
+    pub(crate) conntrack_tcp_timeout_established: SignedDuration,
     /// Timeout of TCP connections in CLOSE_WAIT; 0s leaves it as it is (Weir only).
     #[arg(long, default_value = "1h")]
-    pub conntrack_tcp_timeout_close_wait: SignedDuration,
+    pub(crate) conntrack_tcp_timeout_close_wait: SignedDuration,
 }
 
 impl Default for ProxyFlags {

@@ -2,8 +2,25 @@
 
 use std::net::IpAddr;
 
-use clap::ValueEnum;
+use clap::{Arg, ArgAction, ValueEnum};
 pub(super) use crds::spelling::boolean as go_bool;
+
+/// Lets a flag's attribute say `go_switch = DEFAULT`.
+pub(super) trait GoSwitch {
+    /// Makes this a boolean flag in Go's syntax: `--flag` or `--flag=false`.
+    fn go_switch(self, default: bool) -> Self;
+}
+
+impl GoSwitch for Arg {
+    fn go_switch(self, default: bool) -> Self {
+        self.value_parser(go_bool)
+            .default_value(if default { "true" } else { "false" })
+            .num_args(0..=1)
+            .require_equals(true)
+            .default_missing_value("true")
+            .action(ArgAction::Set)
+    }
+}
 
 /// The tunnel encapsulation between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -20,7 +37,7 @@ pub enum NetworkType {
 
 impl NetworkType {
     /// Encapsulation overhead in bytes, with Kube-OVN's values.
-    pub fn overhead(self, encap_is_ipv6: bool) -> u32 {
+    pub(crate) fn overhead(self, encap_is_ipv6: bool) -> u32 {
         let base = match self {
             Self::Geneve | Self::Vlan => 100,
             Self::Vxlan => 50,
@@ -66,6 +83,10 @@ pub(super) fn parse_ports(text: &str) -> Result<Ports, String> {
 /// A list of IP addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Addresses(pub Vec<IpAddr>);
+
+pub(super) fn parse_filter(text: &str) -> Result<String, String> {
+    runtime::logging::parse_filter(text).map(|_| text.into()).map_err(|error| error.to_string())
+}
 
 pub(super) fn parse_addresses(text: &str) -> Result<Addresses, String> {
     let one = |part: &str| part.parse().map_err(|_| format!("{part:?} is not an IP address"));

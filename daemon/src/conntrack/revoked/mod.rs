@@ -23,11 +23,11 @@ use tokio::time::{Instant, sleep};
 use self::marks::BY_DAEMON;
 use self::pipeline::{Pipeline, Port, Request, Side};
 use crate::base::log_dedup::LogDedup;
-use crate::gateway::prefixes;
 use crate::host::netlink::Flow;
 use crate::kube::Cluster;
 use crate::ovs::Ovs;
 use crate::ovs::conntrack::{BLOCKED, udp_flows, zones};
+use crate::routing::prefixes;
 
 const POLL: Duration = Duration::from_secs(1);
 /// A pass reads all entries and occupies ovs-vswitchd, so constant changes get a tenth of the time.

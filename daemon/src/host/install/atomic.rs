@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 /// The result of [`replace`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub(crate) enum Outcome {
     /// It was there with this content and mode.
     Unchanged,
     /// Only its mode was set.
@@ -38,7 +38,7 @@ const MARK: &str = ".weir-tmp-";
 ///
 /// # Errors
 /// Any failure of the file system; the old file is then still there.
-pub fn replace(target: &Path, content: &[u8], mode: u32) -> io::Result<Outcome> {
+pub(crate) fn replace(target: &Path, content: &[u8], mode: u32) -> io::Result<Outcome> {
     let mut no_crash = |_| Ok(());
     if holds(target, content)? {
         if fs::metadata(target)?.permissions().mode() & 0o7777 == mode {

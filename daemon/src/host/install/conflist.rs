@@ -9,7 +9,7 @@ use super::atomic::{Outcome, replace};
 
 /// The built-in configuration: `kube-ovn`, then `portmap` for host ports. It uses CNI version 0.3.1 because the
 /// node's own `portmap` and old runtimes must understand it.
-pub fn shipped(socket: &Path) -> Vec<u8> {
+pub(crate) fn shipped(socket: &Path) -> Vec<u8> {
     let conf = json!({
         "name": "kube-ovn",
         "cniVersion": "0.3.1",
@@ -25,7 +25,7 @@ pub fn shipped(socket: &Path) -> Vec<u8> {
 ///
 /// # Errors
 /// If the file is not a valid configuration list; the node then keeps its current one.
-pub fn content(file: &Path, socket: &Path) -> io::Result<Vec<u8>> {
+pub(crate) fn content(file: &Path, socket: &Path) -> io::Result<Vec<u8>> {
     let bytes = match std::fs::read(file) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(shipped(socket)),
@@ -56,7 +56,7 @@ pub(crate) fn handles_bandwidth(content: &[u8]) -> bool {
 ///
 /// # Errors
 /// If the file cannot be written; the old one is then still there.
-pub fn install(folder: &Path, name: &str, content: &[u8]) -> io::Result<Outcome> {
+pub(crate) fn install(folder: &Path, name: &str, content: &[u8]) -> io::Result<Outcome> {
     std::fs::create_dir_all(folder)?;
     replace(&folder.join(name), content, 0o600)
 }
@@ -65,7 +65,7 @@ pub fn install(folder: &Path, name: &str, content: &[u8]) -> io::Result<Outcome>
 ///
 /// # Errors
 /// If the file cannot be removed; a missing one is a success.
-pub fn remove(folder: &Path, name: &str) -> io::Result<()> {
+pub(crate) fn remove(folder: &Path, name: &str) -> io::Result<()> {
     for name in [name, &super::chain::record_name(name)] {
         match std::fs::remove_file(folder.join(name)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

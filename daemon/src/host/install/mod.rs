@@ -5,7 +5,7 @@
 
 mod atomic;
 pub(crate) mod chain;
-pub mod conflist;
+pub(crate) mod conflist;
 mod plugins;
 mod sysctl;
 
@@ -13,8 +13,9 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
-pub use atomic::{Outcome, replace};
-pub use plugins::{Installed, install_kubectl, install_plugins};
+pub(crate) use atomic::{Outcome, replace};
+pub use plugins::Installed;
+pub(crate) use plugins::{install_kubectl, install_plugins};
 pub use sysctl::{enable_forwarding, loosen_reverse_path};
 
 use crate::host::firewall::Family;

@@ -28,7 +28,7 @@ pub struct Installed {
 ///
 /// # Errors
 /// If the image lacks the `kube-ovn` plugin or a file cannot be written.
-pub fn install_plugins(source: &Path, target: &Path) -> io::Result<Vec<Installed>> {
+pub(crate) fn install_plugins(source: &Path, target: &Path) -> io::Result<Vec<Installed>> {
     let mut done = Vec::new();
     for name in COMMON {
         let file = target.join(name);
@@ -64,7 +64,7 @@ pub fn install_plugins(source: &Path, target: &Path) -> io::Result<Vec<Installed
 ///
 /// # Errors
 /// If it cannot be written.
-pub fn install_kubectl(source: &Path, target: &Path) -> io::Result<Option<Installed>> {
+pub(crate) fn install_kubectl(source: &Path, target: &Path) -> io::Result<Option<Installed>> {
     if !is_mounted(target) { Ok(None) } else { copy_kubectl(source, target) }
 }
 

@@ -7,7 +7,8 @@ use std::net::IpAddr;
 
 use serde_json::Value;
 
-pub use self::pod::{BANDWIDTH, PodKey, PodView};
+pub use self::pod::PodView;
+pub(crate) use self::pod::{BANDWIDTH, PodKey};
 use crate::host::netlink::Mac;
 
 /// An IP object: the controller's record of a logical switch port's addresses. Pod authors cannot write it.
@@ -16,9 +17,9 @@ pub struct IpView {
     /// Namespace of the pod; empty for a node's port.
     pub namespace: String,
     /// Name of the pod or the virtual machine.
-    pub owner: String,
+    pub(crate) owner: String,
     /// It belongs to a virtual machine.
-    pub vm: bool,
+    pub(crate) vm: bool,
     /// Subnet.
     pub subnet: String,
     /// Addresses.
@@ -31,7 +32,7 @@ pub struct IpView {
 
 impl IpView {
     /// Whether it was allocated to this pod. The object's name is ambiguous, because pod names may contain dots.
-    pub fn belongs_to(&self, pod: &PodView) -> bool {
+    pub(crate) fn belongs_to(&self, pod: &PodView) -> bool {
         let named = match (&pod.vmi, self.vm) {
             (Some(vmi), true) => self.owner == *vmi || self.owner == pod.name,
             (None, true) => false,
@@ -82,7 +83,7 @@ pub struct NatPolicyRule {
     /// Twelve hex digits that name its sets.
     pub id: String,
     /// `nat` or `forward`.
-    pub action: String,
+    pub(crate) action: String,
     /// Sources, comma-separated; empty means any.
     pub sources: String,
     /// Destinations, comma-separated; empty means any.
@@ -210,17 +211,17 @@ pub struct SubnetView {
 
 impl SubnetView {
     /// Whether it has a spec that nodes may act on.
-    pub fn in_force(&self) -> bool {
+    pub(crate) fn in_force(&self) -> bool {
         matches!(self.acceptance, Acceptance::Accepted | Acceptance::Unrecorded)
     }
 
     /// Underlay: pods sit on the physical network.
-    pub fn is_underlay(&self) -> bool {
+    pub(crate) fn is_underlay(&self) -> bool {
         !self.vlan.is_empty() && !self.logical_gateway
     }
 
     /// Belongs to the VPC of router `cluster_router`, the default one.
-    pub fn in_default_vpc(&self, cluster_router: &str) -> bool {
+    pub(crate) fn in_default_vpc(&self, cluster_router: &str) -> bool {
         self.vpc.is_empty() || self.vpc == cluster_router
     }
 }
@@ -403,14 +404,14 @@ impl ServiceCidrView {
 }
 
 /// Whether OVN serves a provider: empty, `ovn` or `<name>.<namespace>.ovn`.
-pub fn is_ovn_provider(provider: &str) -> bool {
+pub(crate) fn is_ovn_provider(provider: &str) -> bool {
     provider.is_empty()
         || provider == crds::keys::DEFAULT_PROVIDER
         || (provider.ends_with(".ovn") && provider.split('.').count() == 3)
 }
 
 /// The node's IP in each node network. Invalid entries are skipped, so ADD reports that network as not found.
-pub fn node_networks(node: Option<&NodeView>) -> BTreeMap<String, IpAddr> {
+pub(crate) fn node_networks(node: Option<&NodeView>) -> BTreeMap<String, IpAddr> {
     node.and_then(|node| node.annotation(crds::keys::NODE_NETWORKS))
         .and_then(|json| serde_json::from_str::<BTreeMap<String, String>>(json).ok())
         .into_iter()

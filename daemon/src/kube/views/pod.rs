@@ -9,7 +9,7 @@ use super::{list, map, named, text};
 use crate::kube::probes::{self, Probe};
 
 /// Namespace and name of a pod or a Service.
-pub type PodKey = (Arc<str>, Arc<str>);
+pub(crate) type PodKey = (Arc<str>, Arc<str>);
 
 /// A pod of this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub struct PodView {
 }
 
 /// Kubernetes' standard annotations that limit what a pod receives and sends.
-pub const BANDWIDTH: [&str; 2] = ["kubernetes.io/ingress-bandwidth", "kubernetes.io/egress-bandwidth"];
+pub(crate) const BANDWIDTH: [&str; 2] = ["kubernetes.io/ingress-bandwidth", "kubernetes.io/egress-bandwidth"];
 
 /// The entry of [`PodView::annotations`] with a pod's workload. No real annotation of this name is kept.
 const WORKLOAD: &str = "workload";
@@ -61,17 +61,17 @@ impl PodView {
     }
 
     /// Whether a call with this UID (`K8S_POD_UID`; empty when the runtime gives none) is about this pod.
-    pub fn is_called(&self, uid: &str) -> bool {
+    pub(crate) fn is_called(&self, uid: &str) -> bool {
         uid.is_empty() || uid == self.uid || uid == self.mirror_of
     }
 
     /// Whether the pod is neither terminating nor finished.
-    pub fn goes_on(&self) -> bool {
+    pub(crate) fn goes_on(&self) -> bool {
         !self.deleting && !self.finished
     }
 
     /// Whether the pod may still use its network: it has not finished and its grace period is not over.
-    pub fn may_serve(&self) -> bool {
+    pub(crate) fn may_serve(&self) -> bool {
         let in_grace = || self.ends.is_some_and(|end| jiff::Timestamp::now() < end);
         !self.finished && (!self.deleting || in_grace())
     }
@@ -88,7 +88,7 @@ impl PodView {
     ///
     /// # Errors
     /// The text of an event, when it is neither true nor false.
-    pub fn boolean(&self, provider: &str, key: &str) -> Result<Option<bool>, String> {
+    pub(crate) fn boolean(&self, provider: &str, key: &str) -> Result<Option<bool>, String> {
         let Some(text) = self.annotation(provider, key) else { return Ok(None) };
         text.to_ascii_lowercase().parse().map(Some).map_err(|_| {
             let (key, text) = (crds::keys::pod_key(provider, key), format!("{text:.40}"));

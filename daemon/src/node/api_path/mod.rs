@@ -34,7 +34,7 @@ struct Known {
 
 /// What the node's loops know about the path. The default knows no server, and so undoes nothing.
 #[derive(Clone, Default)]
-pub(crate) struct ApiPath {
+pub struct ApiPath {
     known: watch::Sender<Known>,
     /// Where trials are journalled. A reboot empties it.
     folder: Option<PathBuf>,

@@ -9,9 +9,9 @@ use tokio::sync::watch;
 
 use super::trials::Trials;
 use super::{ApiPath, Known};
-use crate::gateway::{Exclusions, HostRoute, Inputs};
 use crate::host::netlink::{self, MAIN_TABLE, Netlink, Route};
 use crate::ovs::OVN0;
+use crate::routing::{Exclusions, HostRoute, Inputs};
 
 /// A route on trial.
 #[derive(Clone, Serialize, Deserialize)]

@@ -7,8 +7,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::underlay::mappings::BRIDGES;
 use crate::base::log_dedup::LogDedup;
+use crate::node::underlay::mappings::BRIDGES;
 use crate::ovs::ofctl::ofctl;
 use crate::ovs::openflow::Session;
 use crate::ovs::{BR_INT, Ovs};

@@ -12,12 +12,12 @@ use anyhow::{Context, Result};
 use crds::net;
 use tokio::time::{Instant, sleep};
 
-use super::context::NodeContext;
 use super::upstream_gateways::{is_gateway_node, neighbors_on};
 use crate::base::log_dedup::LogDedup;
-use crate::gateway::prefixes;
 use crate::kube::SubnetView;
 use crate::kube::rules::RuleWatches;
+use crate::node::context::NodeContext;
+use crate::routing::prefixes;
 
 /// The seconds after its creation at which an EIP is announced. It is not known when OVN starts to answer for it.
 const ANNOUNCED_AFTER: [u64; 8] = [0, 1, 2, 4, 6, 10, 15, 30];

@@ -13,12 +13,12 @@ use crds::scale::ROUTERS_WITHOUT_BROADCASTS;
 use crds::{keys, names, net};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::context::NodeContext;
-use super::underlay::mappings::{self, BRIDGES};
 use crate::base::log_dedup::LogDedup;
 use crate::host::neighbors::{Neighbors, tagged};
 use crate::host::netlink::Mac;
 use crate::host::sys::{gratuitous_arp, unsolicited_neighbour_advertisement};
+use crate::node::context::NodeContext;
+use crate::node::underlay::mappings::{self, BRIDGES};
 use crate::ovs::BR_INT;
 use crate::ovs::ofctl::ofctl;
 

@@ -20,11 +20,10 @@ use tokio_util::sync::CancellationToken;
 
 use self::audit::Audit;
 use self::exemptions::{Exemptions, LocalAddresses};
-use self::rules::TABLE;
+pub(crate) use self::rules::TABLE;
 use super::context::NodeContext;
-use crate::host::firewall::Result;
 use crate::host::netlink::Change;
-use crate::host::nft::{self, KeptTable};
+use crate::host::nft::KeptTable;
 use crate::kube::firewalls::{self, Firewall};
 use crate::kube::services::ProxyWatches;
 use crate::kube::{Reflector, Subscriptions};
@@ -34,11 +33,6 @@ use crate::records::Records;
 const CHECK: Duration = Duration::from_secs(3);
 /// Changes of Services and addresses gather for this long.
 const GATHER: Duration = Duration::from_millis(500);
-
-/// Deletes the table, and returns whether it existed.
-pub(crate) async fn remove() -> Result<bool> {
-    nft::delete_table(TABLE).await
-}
 
 pub(crate) struct HostFirewall {
     pub(crate) context: NodeContext,
@@ -51,7 +45,6 @@ pub(crate) struct HostFirewall {
     pub(crate) saved: PathBuf,
 }
 
-#[derive(Default)]
 struct State {
     /// The firewalls in effect, once this process has applied them.
     applied: Option<Vec<HostFirewallSpec>>,
@@ -90,7 +83,13 @@ impl HostFirewall {
             .and(cluster.nodes.subscribe())
             .and(self.services.services.subscribe())
             .and(self.services.slices.subscribe());
-        let mut state = State::default();
+        let mut state = State {
+            applied: None,
+            table: KeptTable::new(TABLE),
+            addresses: None,
+            exemptions: Exemptions::default(),
+            audit: Audit::default(),
+        };
         let mut check = Instant::now();
         loop {
             super::pause::wait().await;
@@ -132,10 +131,10 @@ impl HostFirewall {
             };
             state.exemptions.update(self, state.addresses.insert(addresses));
             let script = rules::script(&Vec::from_iter(wanted), &state.exemptions);
-            state.table.ensure(TABLE, &script).await?;
+            state.table.ensure(&script).await?;
             saved::write(&self.saved, &script).with_context(|| format!("save {}", self.saved.display()))?;
         } else if edited {
-            remove().await?;
+            TABLE.remove().await?;
             saved::delete(&self.saved).with_context(|| format!("delete {}", self.saved.display()))?;
             state.addresses = None;
         }

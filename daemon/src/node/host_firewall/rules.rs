@@ -9,8 +9,9 @@ use std::net::IpAddr;
 use crds::{HostFirewallSpec, HostRule};
 
 use super::exemptions::{Exemptions, Target};
+use crate::host::nft::Table;
 
-pub(super) const TABLE: &str = "weir-host";
+pub(crate) const TABLE: Table = Table::inet("weir-host");
 /// The names of the chains and sets for the enforced firewalls, and for all together if one is audited.
 pub(super) const DENIED: &str = "denied";
 pub(super) const AUDITED: &str = "audited";
@@ -42,7 +43,7 @@ const REPLY: Fields =
 
 /// The script that replaces the table.
 pub(super) fn script(firewalls: &[&HostFirewallSpec], exemptions: &Exemptions) -> String {
-    let mut script = format!("add table inet {TABLE}\ndelete table inet {TABLE}\ntable inet {TABLE} {{\n");
+    let mut script = format!("add table {TABLE}\ndelete table {TABLE}\ntable {TABLE} {{\n");
     let enforced = Vec::from_iter(firewalls.iter().copied().filter(|it| !it.audit));
     if !enforced.is_empty() {
         script += &filter(DENIED, &enforced, exemptions);

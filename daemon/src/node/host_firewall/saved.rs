@@ -20,7 +20,7 @@ pub(crate) async fn restore(path: &Path) -> anyhow::Result<()> {
         script => script?,
     };
 
-    if !pause::is_paused() && !nft::has_table(TABLE).await? {
+    if !pause::is_paused() && !nft::has_table(TABLE.name).await? {
         nft::apply(&script).await?;
         tracing::info!("restored the host firewall from its saved copy");
     }

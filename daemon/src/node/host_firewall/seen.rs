@@ -22,7 +22,7 @@ pub(super) struct Seen {
 pub(super) async fn take() -> Seen {
     let mut seen = Seen::default();
     let mut deletions = String::new();
-    let objects = run(&format!("list table inet {TABLE}")).await;
+    let objects = run(&format!("list table {TABLE}")).await;
     for set in objects.iter().map(|object| &object["set"]) {
         let Some((name, elements)) = set["name"].as_str().zip(set["elem"].as_array()) else { continue };
         let verdict = match name {
@@ -35,13 +35,13 @@ pub(super) async fn take() -> Seen {
             seen.connections.extend(connection(fields, verdict));
             keys.push(Vec::from_iter(fields.iter().map(Value::to_string)).join(" . ").replace('"', ""));
         }
-        deletions += &format!("delete element inet {TABLE} {name} {{ {} }}\n", keys.join(", "));
+        deletions += &format!("delete element {TABLE} {name} {{ {} }}\n", keys.join(", "));
     }
     if let Err(error) = nft::apply(&deletions).await {
         tracing::warn!(%error, "failed to empty the host firewall's sets of connections");
     }
     if lost(&objects, AUDITED) + lost(&objects, DENIED) > 0 {
-        let counters = run(&format!("reset counters table inet {TABLE}")).await;
+        let counters = run(&format!("reset counters table {TABLE}")).await;
         seen.lost_audited = lost(&counters, AUDITED);
         seen.lost_denied = lost(&counters, DENIED);
     }

@@ -5,6 +5,7 @@ use tokio::sync::watch;
 use super::run::{Initialiser, Inputs, no_link, vendor_bridge_of};
 use super::tunnel::{self, HostView, NicSelector};
 use super::{NodeStatus, StepError};
+use crate::node::api_path::ApiPath;
 use crate::node::context::NodeContext;
 use crate::node::underlay::Underlay;
 use crate::node::underlay::managers::Managers;
@@ -19,7 +20,7 @@ fn in_tunnel(missing: StepError) -> StepError {
 pub(super) fn mover(inputs: &Inputs, status: watch::Receiver<NodeStatus>) -> Underlay {
     let (node, ovs, host) = (inputs.node.clone(), inputs.ovs.clone(), inputs.host.clone());
     let context = NodeContext::alone(node, ovs, host, status);
-    Underlay::new(context, inputs.flags.clone(), Managers::default())
+    Underlay::new(context, inputs.flags.clone(), Managers::default(), &ApiPath::default())
 }
 
 impl Initialiser {
@@ -87,7 +88,7 @@ impl Initialiser {
     ///
     /// # Errors
     /// If a step fails; the journal is kept, so the call can be repeated.
-    pub async fn leave(&self) -> Result<Option<String>, StepError> {
+    pub(crate) async fn leave(&self) -> Result<Option<String>, StepError> {
         self.restore_nic(&self.inputs.ovs.view()).await
     }
 

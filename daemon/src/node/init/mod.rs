@@ -15,14 +15,15 @@ use std::collections::BTreeMap;
 
 use crate::ovs::{OVN0, Ovs};
 
-pub use ovn0::Join;
-pub use run::{Initialiser, Inputs};
+pub(crate) use ovn0::Join;
+pub(crate) use run::Initialiser;
+pub use run::Inputs;
 
 /// Why a step cannot be completed yet.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct StepError {
     /// The step.
-    pub step: &'static str,
+    pub(crate) step: &'static str,
     /// What is missing.
     pub reason: String,
     /// What an operator can do about it.
@@ -41,7 +42,7 @@ impl StepError {
 ///
 /// # Errors
 /// On timeout.
-pub async fn acted(ovs: &Ovs, step: &'static str, interface: &str) -> Result<(), StepError> {
+pub(crate) async fn acted(ovs: &Ovs, step: &'static str, interface: &str) -> Result<(), StepError> {
     if ovs.applied().await {
         return Ok(());
     }

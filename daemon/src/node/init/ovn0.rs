@@ -14,15 +14,15 @@ const STEP: &str = "ovn0";
 
 /// The node's allocation in the join subnet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Join {
+pub(crate) struct Join {
     /// Logical port, `node-<node>`.
-    pub port_name: String,
+    pub(crate) port_name: String,
     /// MAC.
-    pub mac: Mac,
+    pub(crate) mac: Mac,
     /// Addresses with the join subnet's prefix lengths.
-    pub addresses: Vec<IpNet>,
+    pub(crate) addresses: Vec<IpNet>,
     /// Gateways.
-    pub gateways: Vec<IpAddr>,
+    pub(crate) gateways: Vec<IpAddr>,
 }
 
 impl Join {
@@ -30,7 +30,7 @@ impl Join {
     ///
     /// # Errors
     /// What is missing or wrong; the controller may still put it right.
-    pub fn read(node: &NodeView) -> Result<Self, StepError> {
+    pub(crate) fn read(node: &NodeView) -> Result<Self, StepError> {
         let missing = |key: &str| {
             StepError::new(
                 STEP,
@@ -72,7 +72,7 @@ impl Join {
     }
 
     /// The OVS port. It has no `vendor`, so that garbage collectors skip it.
-    pub fn port(&self, mtu: u32) -> PortSpec {
+    pub(crate) fn port(&self, mtu: u32) -> PortSpec {
         let ips: Vec<String> = self.addresses.iter().map(|net| net.addr().to_string()).collect();
         PortSpec {
             bridge: BR_INT.to_owned(),

@@ -9,7 +9,7 @@ use super::ovn0::Join;
 use super::run::Initialiser;
 use super::{NodeStatus, OVN0, StepError};
 use crate::kube::{NodeView, annotate_node, set_network_unavailable};
-use crate::node::previous_plugin::has_switched;
+use crate::node::other_plugin::previous_plugin::has_switched;
 use crate::ovs::{Installed, View};
 
 /// The step that fails while another node has this node's system ID.
@@ -77,7 +77,8 @@ impl Initialiser {
             return Ok(());
         }
         let (Some(client), Some(node)) = (&self.inputs.client, self.own_node()) else { return Ok(()) };
-        if self.is_switching && !has_switched(&node) {
+        // The previous plugin reports on the nodes that it still serves.
+        if self.inputs.flags.is_switching() && !has_switched(&node) {
             return Ok(());
         }
 

@@ -40,7 +40,7 @@ pub struct Inputs {
 }
 
 /// The node reconciler.
-pub struct Initialiser {
+pub(crate) struct Initialiser {
     pub(super) inputs: Inputs,
     pub(super) reach: Reachability,
     network: watch::Sender<Option<NodeNetwork>>,
@@ -49,8 +49,6 @@ pub struct Initialiser {
     pub(super) failing_since: Option<Instant>,
     /// What moves the tunnel NIC.
     pub(super) mover: Underlay,
-    /// The cluster is switching from another plugin, which reports on the nodes that it still serves.
-    pub(crate) is_switching: bool,
     lines: LogDedup,
 }
 
@@ -106,7 +104,7 @@ impl Initialiser {
     ///
     /// # Errors
     /// If a socket cannot be opened.
-    pub async fn new(
+    pub(crate) async fn new(
         inputs: Inputs,
     ) -> anyhow::Result<(Self, watch::Receiver<Option<NodeNetwork>>, watch::Receiver<NodeStatus>)> {
         let (network, networks) = watch::channel(None);
@@ -114,15 +112,11 @@ impl Initialiser {
         let reach = inputs.host.reachability().await?;
         let mover = super::bridge::mover(&inputs, status.subscribe());
         let lines = LogDedup::default();
-        Ok((
-            Self { inputs, reach, network, status, failing_since: None, mover, is_switching: false, lines },
-            networks,
-            statuses,
-        ))
+        Ok((Self { inputs, reach, network, status, failing_since: None, mover, lines }, networks, statuses))
     }
 
     /// Runs until cancelled.
-    pub async fn run(mut self, cancel: CancellationToken) {
+    pub(crate) async fn run(mut self, cancel: CancellationToken) {
         let mut nodes = self.inputs.cluster.nodes.subscribe();
         let bridge = self.inputs.flags.dpdk_tunnel_iface.clone();
         let changes = std::mem::replace(&mut self.inputs.changes, broadcast::channel(1).1);
@@ -161,7 +155,7 @@ impl Initialiser {
     }
 
     /// Runs all steps, skipping only those that depend on a failed one.
-    pub async fn pass(&mut self) {
+    pub(crate) async fn pass(&mut self) {
         let mut status = self.steps().await;
         if let Err(missing) = self.condition(&status).await {
             status.missing.insert(missing.step, missing);

@@ -9,33 +9,33 @@ use super::StepError;
 use crate::base::flags::{Flags, NetworkType};
 use crate::host::netlink::{Address, Link, MAIN_TABLE, Route, Scope};
 use crate::kube::NodeView;
-pub use crate::kube::node_networks;
+pub(crate) use crate::kube::node_networks;
 
 /// The host's network as read by netlink.
 #[derive(Clone, Debug, Default)]
-pub struct HostView {
+pub(crate) struct HostView {
     /// Links.
-    pub links: Vec<Link>,
+    pub(crate) links: Vec<Link>,
     /// Addresses.
-    pub addresses: Vec<Address>,
+    pub(crate) addresses: Vec<Address>,
     /// Routes.
-    pub routes: Vec<Route>,
+    pub(crate) routes: Vec<Route>,
 }
 
 impl HostView {
     /// The link of that name.
-    pub fn link(&self, name: &str) -> Option<&Link> {
+    pub(crate) fn link(&self, name: &str) -> Option<&Link> {
         self.links.iter().find(|link| link.name == name)
     }
 
     /// Addresses of a link.
-    pub fn addresses_of(&self, index: u32) -> impl Iterator<Item = &Address> {
+    pub(crate) fn addresses_of(&self, index: u32) -> impl Iterator<Item = &Address> {
         self.addresses.iter().filter(move |address| address.index == index)
     }
 
     /// The link that owns an address and may carry tunnels. Loopback is the last resort, for nodes that advertise
     /// their address through a routing protocol.
-    pub fn link_with(&self, ip: IpAddr) -> Option<&Link> {
+    pub(crate) fn link_with(&self, ip: IpAddr) -> Option<&Link> {
         let owners = self.addresses.iter().filter(|address| address.net.addr() == ip);
         let links = owners.filter_map(|owner| self.links.iter().find(|link| link.index == owner.index));
         links.filter(|link| !never_carries_tunnels(link)).min_by_key(|link| is_loopback(link))
@@ -44,18 +44,18 @@ impl HostView {
 
 /// The selected tunnel endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Tunnel {
+pub(crate) struct Tunnel {
     /// Interface.
-    pub interface: String,
+    pub(crate) interface: String,
     /// Encapsulation address.
-    pub encap_ip: IpAddr,
+    pub(crate) encap_ip: IpAddr,
     /// MTU of pods in bytes.
-    pub mtu: u32,
+    pub(crate) mtu: u32,
 }
 
 /// How the tunnel NIC is selected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum NicSelector {
+pub(crate) enum NicSelector {
     /// A name, or regular expressions.
     Named(String),
     /// The interface that owns the node's own address.
@@ -70,7 +70,11 @@ pub enum NicSelector {
 ///
 /// # Errors
 /// If the node's address is not known either.
-pub fn selector(flags: &Flags, host: &HostView, node: Option<&NodeView>) -> Result<NicSelector, StepError> {
+pub(crate) fn selector(
+    flags: &Flags,
+    host: &HostView,
+    node: Option<&NodeView>,
+) -> Result<NicSelector, StepError> {
     let annotated = node.and_then(|node| node.annotation(crds::keys::TUNNEL_INTERFACE));
     if let Some(name) = annotated {
         return Ok(NicSelector::Named(name.to_owned()));
@@ -108,7 +112,7 @@ pub(super) fn never_carries_tunnels(link: &Link) -> bool {
 }
 
 /// The selected link: an exact name, else the first non-loopback link in kernel order that a pattern matches.
-pub fn find_link<'a>(host: &'a HostView, selector: &NicSelector) -> Option<&'a Link> {
+pub(crate) fn find_link<'a>(host: &'a HostView, selector: &NicSelector) -> Option<&'a Link> {
     match selector {
         NicSelector::OwnerOf(ip) => host.link_with(*ip),
         NicSelector::Named(text) => {
@@ -131,7 +135,7 @@ pub fn find_link<'a>(host: &'a HostView, selector: &NicSelector) -> Option<&'a L
 
 /// The first address on a link that is not a /32 or /128 (unless `--host-tunnel-src`), link-local or loopback, and
 /// that is a preferred source if the link's on-link routes have any.
-pub fn encap_ip(host: &HostView, link: &Link, host_source_allowed: bool) -> Option<IpAddr> {
+pub(crate) fn encap_ip(host: &HostView, link: &Link, host_source_allowed: bool) -> Option<IpAddr> {
     let sources: Vec<IpAddr> = host
         .routes
         .iter()
@@ -156,7 +160,7 @@ pub fn pod_mtu(flag: u32, kind: NetworkType, link_mtu: u32, encap_ip: IpAddr) ->
 ///
 /// # Errors
 /// If the link has no usable address.
-pub fn choose(
+pub(crate) fn choose(
     flags: &Flags,
     host: &HostView,
     link: &Link,
@@ -182,7 +186,7 @@ pub fn choose(
 }
 
 /// The keys of `Open_vSwitch:external_ids` that the daemon owns here.
-pub fn external_ids(
+pub(crate) fn external_ids(
     tunnel: &Tunnel,
     node_networks: &BTreeMap<String, IpAddr>,
     checksum: bool,

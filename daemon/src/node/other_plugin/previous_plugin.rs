@@ -8,29 +8,18 @@ use std::net::IpAddr;
 use crds::keys;
 use ipnet::IpNet;
 
-use crate::gateway::Inputs;
-use crate::host::firewall::Result;
-use crate::host::nft::{self, KeptTable};
+use crate::host::nft::Table;
 use crate::kube::NodeView;
+use crate::routing::Inputs;
 
-const TABLE: &str = "weir-previous-pods";
+pub(crate) const TABLE: Table = Table::inet("weir-previous-pods");
 
 /// Whether the node's new pods belong to Weir.
 pub(crate) fn has_switched(node: &NodeView) -> bool {
     node.labels.get(keys::MIGRATED).is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
-/// Writes the table unless it is up to date.
-pub(super) async fn ensure(table: &mut KeptTable, ranges: &[IpNet], inputs: &Inputs) -> anyhow::Result<()> {
-    table.ensure(TABLE, &script(ranges, inputs)).await.map(drop)
-}
-
-/// Deletes the table, and returns whether it existed.
-pub(crate) async fn remove() -> Result<bool> {
-    nft::delete_table(TABLE).await
-}
-
-fn script(ranges: &[IpNet], inputs: &Inputs) -> String {
+pub(super) fn script(ranges: &[IpNet], inputs: &Inputs) -> String {
     let overlays = inputs.subnets.iter().filter(|subnet| !subnet.underlay);
     let subnets = IpNet::aggregate(&overlays.flat_map(|subnet| subnet.cidrs.iter().copied()).collect());
     let nodes: Vec<IpNet> =
@@ -59,14 +48,13 @@ fn script(ranges: &[IpNet], inputs: &Inputs) -> String {
     }
 
     // kube-proxy sets the mark if the reply has to return through this node.
-    format!(
-        "table inet {TABLE}\ndelete table inet {TABLE}\ntable inet {TABLE} {{\n\
-         chain closed-ports {{\n{closed}}}\n\
+    TABLE.script(&format!(
+        "chain closed-ports {{\n{closed}}}\n\
          chain input {{\ntype filter hook input priority filter\n{input}}}\n\
          chain forward {{\ntype filter hook forward priority filter\n{forward}}}\n\
          chain postrouting {{\ntype nat hook postrouting priority srcnat - 20\n\
-         meta mark & 0x4000 != 0 return\n{postrouting}}}\n}}\n"
-    )
+         meta mark & 0x4000 != 0 return\n{postrouting}}}\n"
+    ))
 }
 
 /// The networks of one address's family as an nftables set, which cannot be empty.

@@ -13,12 +13,12 @@ use k8s_openapi::api::certificates::v1::{
 use kube::api::{Api, ObjectMeta, PostParams};
 use kube::{Client, ResourceExt};
 use rcgen::{CertificateParams, DnType, KeyPair};
-use secure::Expiry;
+use runtime::serve::Expiry;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::context::NodeContext;
 use super::daemons::ovn_folder;
 use crate::host::install::replace;
+use crate::node::context::NodeContext;
 
 const RENEWAL: Duration = Duration::from_hours(24);
 /// How long a request may stay unanswered.
@@ -38,7 +38,7 @@ pub(crate) fn expiry(enabled: bool) -> Expiry {
 
 /// The node's chassis, once its annotation and OVS agree. After a reinstall the annotation is outdated at first,
 /// and a connection keeps the name that it began with.
-pub(super) fn chassis(context: &NodeContext) -> Option<String> {
+pub(in crate::node) fn chassis(context: &NodeContext) -> Option<String> {
     let node = context.cluster.nodes.object(&context.node.as_str().into())?;
     let name = node.annotation(keys::CHASSIS)?;
     (context.ovs.view().root_external_id("system-id") == Some(name)).then(|| name.to_owned())
@@ -109,17 +109,22 @@ async fn renew(client: &Client, chassis: &str) -> Result<()> {
 }
 
 /// The kind of certificate to request.
-pub(super) struct Order {
+pub(in crate::node) struct Order {
     /// The start of the request's name.
-    pub(super) prefix: &'static str,
-    pub(super) signer: &'static str,
-    pub(super) usages: &'static [&'static str],
+    pub(in crate::node) prefix: &'static str,
+    pub(in crate::node) signer: &'static str,
+    pub(in crate::node) usages: &'static [&'static str],
     /// The lifetime, unless the signer chooses it.
-    pub(super) seconds: Option<i32>,
+    pub(in crate::node) seconds: Option<i32>,
 }
 
 /// Has ovn-central certify a key. Returns the certificate, followed by its CA.
-pub(super) async fn request(client: &Client, order: &Order, chassis: &str, key: &KeyPair) -> Result<String> {
+pub(in crate::node) async fn request(
+    client: &Client,
+    order: &Order,
+    chassis: &str,
+    key: &KeyPair,
+) -> Result<String> {
     let mut parameters = CertificateParams::default();
     parameters.distinguished_name.push(DnType::CommonName, chassis);
     let spec = CertificateSigningRequestSpec {

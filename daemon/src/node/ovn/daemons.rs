@@ -10,7 +10,6 @@ use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::base::flags::Flags;
 use crate::node::init::StepError;
 
 /// The interval between liveness requests.
@@ -18,7 +17,7 @@ const ASK: Duration = Duration::from_secs(10);
 /// The request timeout; ovs-vswitchd can be busy for seconds during large changes.
 const ANSWER: Duration = Duration::from_secs(8);
 /// The interval between full recomputes of ovn-controller.
-pub const RECOMPUTE: Duration = Duration::from_secs(600);
+pub(crate) const RECOMPUTE: Duration = Duration::from_secs(600);
 /// The reconnect interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -40,7 +39,7 @@ pub struct Daemons {
     /// ovs-vswitchd: carries packets.
     pub vswitchd: Alive,
     /// ovn-controller: writes its flows.
-    pub ovn_controller: Alive,
+    pub(crate) ovn_controller: Alive,
 }
 
 impl Daemons {
@@ -60,19 +59,8 @@ impl Daemons {
     }
 }
 
-/// Where ovs-vswitchd has its control socket: `OVS_RUNDIR`, else beside the database's.
-pub fn ovs_folder(flags: &Flags) -> PathBuf {
-    let beside = || {
-        let endpoint = flags.ovs_endpoint();
-        let socket = Path::new(endpoint.strip_prefix("unix:").unwrap_or(&endpoint)).to_owned();
-        socket.parent().filter(|folder| folder.is_absolute()).map(Path::to_owned)
-    };
-    let set = std::env::var_os("OVS_RUNDIR").map(PathBuf::from);
-    set.or_else(beside).unwrap_or_else(|| PathBuf::from("/run/openvswitch"))
-}
-
-/// Where ovn-controller has its own: `OVN_RUNDIR`, else `/run/ovn`.
-pub fn ovn_folder() -> PathBuf {
+/// Where ovn-controller has its control socket: `OVN_RUNDIR`, else `/run/ovn`.
+pub(crate) fn ovn_folder() -> PathBuf {
     std::env::var_os("OVN_RUNDIR").map_or_else(|| PathBuf::from("/run/ovn"), PathBuf::from)
 }
 
@@ -84,7 +72,12 @@ pub(crate) async fn ovn_controller_version() -> Option<String> {
 }
 
 /// Monitors both processes until cancelled.
-pub async fn follow(ovs: PathBuf, ovn: PathBuf, reported: watch::Sender<Daemons>, cancel: CancellationToken) {
+pub(crate) async fn follow(
+    ovs: PathBuf,
+    ovn: PathBuf,
+    reported: watch::Sender<Daemons>,
+    cancel: CancellationToken,
+) {
     let vswitchd = follow_one(&ovs, "ovs-vswitchd", |alive| {
         reported.send_if_modified(|all| report(&mut all.vswitchd, alive));
     });
@@ -100,7 +93,7 @@ pub async fn follow(ovs: PathBuf, ovn: PathBuf, reported: watch::Sender<Daemons>
 
 /// Periodically triggers a full recompute in ovn-controller, as Kube-OVN does, in case its incremental engine missed
 /// something.
-pub async fn recompute(folder: PathBuf, every: Duration, cancel: CancellationToken) {
+pub(crate) async fn recompute(folder: PathBuf, every: Duration, cancel: CancellationToken) {
     loop {
         tokio::select! {
             () = cancel.cancelled() => return,

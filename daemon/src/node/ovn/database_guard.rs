@@ -14,10 +14,10 @@ use kube::runtime::watcher::{Config, watcher};
 use kube::{Api, Client};
 use tokio::sync::watch;
 
-use super::context::NodeContext;
-use crate::host::firewall::Result;
-use crate::host::nft::{self, KeptTable};
+use crate::host::nft::{KeptTable, Table};
+use crate::node::context::NodeContext;
 
+pub(crate) const TABLE: Table = Table::inet(GUARD_TABLE);
 /// How soon a failure is retried, and a deleted table restored.
 const CHECK: Duration = Duration::from_secs(5);
 
@@ -38,7 +38,7 @@ pub(crate) async fn run(
 
     // Between two pods, and until a new one has decided, the table stays as it is.
     let mut is_plain = None;
-    let mut table = KeptTable::default();
+    let mut table = KeptTable::new(TABLE);
     loop {
         tokio::select! {
             Some(member) = members.next() => is_plain = member.ok().as_ref().and_then(databases::serves_plain).or(is_plain),
@@ -50,10 +50,8 @@ pub(crate) async fn run(
         let admitted =
             (is_plain == Some(true)).then(|| admitted(&context, clients.borrow().as_ref()?)).flatten();
         let outcome = match (is_plain, admitted) {
-            (Some(true), Some(admitted)) => {
-                table.ensure(GUARD_TABLE, &databases::guard_script(&admitted)).await
-            }
-            (Some(false), _) => remove().await.inspect(|_| is_plain = None).map_err(Into::into),
+            (Some(true), Some(admitted)) => table.ensure(&databases::guard_script(&admitted)).await,
+            (Some(false), _) => TABLE.remove().await.inspect(|_| is_plain = None).map_err(Into::into),
             _ => continue,
         };
         if let Err(error) = outcome {
@@ -77,9 +75,4 @@ fn admitted(context: &NodeContext, clients: &BTreeSet<IpNet>) -> Option<BTreeSet
         );
     }
     nodes.synced.then_some(admitted)
-}
-
-/// Deletes the table, and returns whether it existed.
-pub(crate) async fn remove() -> Result<bool> {
-    nft::delete_table(GUARD_TABLE).await
 }

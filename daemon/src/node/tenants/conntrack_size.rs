@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::Result;
 use crds::keys::CONNTRACK_SIZE;
 
-use super::context::NodeContext;
 use crate::host::sys::read_sysctl;
+use crate::node::context::NodeContext;
 use crate::ovs::conntrack::userspace;
 
 /// No event says that a table was resized.

@@ -6,25 +6,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::context::NodeContext;
-use crate::host::firewall::Result;
-use crate::host::nft::{self, KeptTable};
+use crate::host::nft::{Table, Wanted};
 use crate::kube::service_links::{self, ServiceLink};
 use crate::kube::{Reflector, Subscriptions};
+use crate::node::context::NodeContext;
+use crate::node::tables::{self, Report, Upkeep};
 
-const TABLE: &str = "weir-service-links";
-/// How often the table is restored if it differs.
-const CHECK: Duration = Duration::from_secs(10);
-/// Changes gather for this long.
-const GATHER: Duration = Duration::from_millis(200);
-
-/// Deletes the table, and returns whether it existed.
-pub(crate) async fn remove() -> Result<bool> {
-    nft::delete_table(TABLE).await
-}
+pub(crate) const TABLE: Table = Table::inet("weir-service-links");
+const UPKEEP: Upkeep = Upkeep {
+    check: Duration::from_secs(10),
+    gather: Duration::from_millis(200),
+    obeys_pause: true,
+    report: Report::Event("ServiceProxyFailed"),
+    failure: "failed to write the rules for exported Services",
+};
 
 pub(crate) async fn run(
     context: NodeContext,
@@ -32,35 +29,20 @@ pub(crate) async fn run(
     client: kube::Client,
     cancel: CancellationToken,
 ) {
+    let changes = Subscriptions::default().and(links.subscribe());
     tokio::select! {
         () = service_links::follow(&links, &client, cancel) => {}
-        () = keep(&context, &links) => {}
+        () = tables::keep(&context, TABLE, UPKEEP, changes, || wanted(&links)) => {}
     }
 }
 
-async fn keep(context: &NodeContext, links: &Reflector<ServiceLink>) {
-    let mut changes = Subscriptions::default().and(links.subscribe());
-    let mut table = KeptTable::default();
-    loop {
-        super::pause::wait().await;
-        changes.mark_unchanged();
-        let snapshot = links.get();
-        let all: Vec<&ServiceLink> = snapshot.objects.values().map(|link| &**link).collect();
-        let outcome = match snapshot.synced {
-            false => Ok(false),
-            true if all.is_empty() => remove().await.map_err(Into::into),
-            true => table.ensure(TABLE, &script(&all)).await,
-        };
-        if let Err(error) = &outcome {
-            context.warn(
-                "ServiceProxyFailed",
-                format!("failed to write the rules for exported Services: {error}"),
-            );
-        }
-        tokio::select! {
-            _ = changes.changed() => sleep(GATHER).await,
-            () = sleep(CHECK), if outcome.is_err() || !all.is_empty() => {}
-        }
+fn wanted(links: &Reflector<ServiceLink>) -> Wanted {
+    let snapshot = links.get();
+    let all: Vec<&ServiceLink> = snapshot.objects.values().map(|link| &**link).collect();
+    match snapshot.synced {
+        false => Wanted::Unknown,
+        true if all.is_empty() => Wanted::Absent,
+        true => Wanted::Present(script(&all)),
     }
 }
 
@@ -99,10 +81,10 @@ fn script(links: &[&ServiceLink]) -> String {
             }
         }
     }
-    format!(
-        "table inet {TABLE}\ndelete table inet {TABLE}\ntable inet {TABLE} {{\n{sets}\
+    TABLE.script(&format!(
+        "{sets}\
          chain output {{\ntype nat hook output priority -120\n{output}}}\n\
          chain postrouting {{\ntype nat hook postrouting priority 80\n{postrouting}}}\n\
-         chain forward {{\ntype filter hook forward priority filter\n{forward}}}\n}}\n"
-    )
+         chain forward {{\ntype filter hook forward priority filter\n{forward}}}\n"
+    ))
 }

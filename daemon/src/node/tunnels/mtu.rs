@@ -17,12 +17,12 @@ fn change_message(before: Option<u32>, now: u32, tunnel: &str) -> Option<String>
 }
 
 /// The MTU of `ovn0` at startup, which is what existing pods have.
-pub async fn before(host: &Netlink) -> Option<u32> {
+pub(crate) async fn before(host: &Netlink) -> Option<u32> {
     host.link(OVN0).await.ok().flatten().map(|link| link.mtu)
 }
 
 /// Emits `PodMtuChanged` on every change, until the status channel closes.
-pub async fn tell(
+pub(crate) async fn tell(
     mut status: watch::Receiver<NodeStatus>,
     mut known: Option<u32>,
     recorder: Recorder,

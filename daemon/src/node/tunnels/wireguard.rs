@@ -7,39 +7,33 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use tokio::time::sleep;
 
-use super::context::NodeContext;
-use super::init::NodeStatus;
-use crate::base::log_dedup::LogDedup;
-use crate::host::nft::{self, KeptTable};
+use crate::host::nft::{KeptTable, Table};
+use crate::kube::Subscriptions;
+use crate::node::context::NodeContext;
+use crate::node::init::NodeStatus;
+use crate::node::tables::{Driver, Report, Upkeep};
 use crate::ovs::plan;
 
-const RULES: &str = include_str!("../../../deploy/scripts/wireguard-guard.nft");
-const TABLE: &str = "weir-wireguard";
+const RULES: &str = include_str!("../../../../deploy/scripts/wireguard-guard.nft");
+pub(crate) const TABLE: Table = Table::inet("weir-wireguard");
 /// The key in `Open_vSwitch:external_ids`.
 pub(crate) const RECORD: &str = "weir-wireguard";
-/// How often the table is restored if it differs.
-const CHECK: Duration = Duration::from_secs(2);
+const UPKEEP: Upkeep = Upkeep {
+    check: Duration::from_secs(2),
+    gather: Duration::ZERO,
+    obeys_pause: false,
+    report: Report::NewEvent("WireGuardNotEnforced"),
+    failure: "failed to keep the tunnels on WireGuard",
+};
 
 pub(crate) async fn run(context: NodeContext) {
-    let mut statuses = context.status.clone();
-    let mut table = KeptTable::default();
-    let lines = LogDedup::default();
+    let mut driver =
+        Driver::start(&context, UPKEEP, Subscriptions::default().and(context.status.clone())).await;
+    let mut table = KeptTable::new(TABLE);
     loop {
-        let status = statuses.borrow_and_update().clone();
-        let outcome = ensure(&context, &status, &mut table).await;
-
-        let may_exist = !matches!(outcome, Ok(false));
-        for error in lines.news("table", outcome.err().map(|error| format!("{error:#}"))) {
-            context.warn("WireGuardNotEnforced", format!("failed to keep the tunnels on WireGuard: {error}"));
-        }
-
-        tokio::select! {
-            Ok(()) = statuses.changed() => {}
-            () = sleep(CHECK), if may_exist => {}
-            else => return,
-        }
+        let status = context.status.borrow().clone();
+        driver.next(ensure(&context, &status, &mut table).await).await;
     }
 }
 
@@ -50,11 +44,12 @@ async fn ensure(context: &NodeContext, status: &NodeStatus, table: &mut KeptTabl
 
     let is_wireguard = link.kind.as_deref() == Some("wireguard");
     if is_wireguard {
-        table.ensure(TABLE, &script(address)).await?;
+        table.ensure(&script(address)).await?;
         let record = [(RECORD.to_owned(), address.clone())].into();
         context.ovs.apply(|view| plan::set_root_external_ids(view, &record)).await?;
     } else {
-        remove().await?;
+        // Not through `table`, which does not know what `ovs-ovn` has restored.
+        TABLE.remove().await?;
         if context.ovs.view().root_external_id(RECORD).is_some() {
             context.ovs.apply(|view| plan::delete_root_external_ids(view, &[RECORD])).await?;
         }
@@ -65,11 +60,6 @@ async fn ensure(context: &NodeContext, status: &NodeStatus, table: &mut KeptTabl
 fn script(address: &str) -> String {
     let family = if address.contains(':') { "ip6" } else { "ip" };
     RULES.replace("$family", family).replace("$address", address)
-}
-
-/// Deletes the table, and returns whether it existed.
-pub(crate) async fn remove() -> Result<bool> {
-    Ok(nft::delete_table(TABLE).await?)
 }
 
 #[cfg(test)]

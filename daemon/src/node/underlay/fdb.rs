@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A static entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Entry {
+pub(crate) struct Entry {
     /// VLAN id.
     pub vlan: u16,
     /// Destination.
@@ -33,7 +33,7 @@ pub struct Entry {
 }
 
 /// The static entries of `fdb/show`.
-pub fn parse(text: &str) -> BTreeSet<Entry> {
+pub(crate) fn parse(text: &str) -> BTreeSet<Entry> {
     text.lines()
         .filter_map(|line| {
             let mut words = line.split_whitespace();
@@ -45,7 +45,7 @@ pub fn parse(text: &str) -> BTreeSet<Entry> {
 }
 
 /// The entries to delete and to add. Only those on `patches`, OVN's patch ports, are deleted.
-pub fn difference(
+pub(crate) fn difference(
     have: &BTreeSet<Entry>,
     wanted: &BTreeSet<Entry>,
     patches: &BTreeSet<i64>,

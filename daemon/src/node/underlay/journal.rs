@@ -36,29 +36,29 @@ pub struct Journal {
     /// The move is complete, so anything found on the NIC later is new configuration.
     pub moved: bool,
     /// The addresses and routes that belong to the NIC, wherever they are now.
-    pub load: Load,
+    pub(crate) load: Load,
     /// What must still be removed from the bridge because the host reconfigured the NIC.
     #[serde(default, skip_serializing_if = "Load::is_empty")]
-    pub stale: Load,
+    pub(crate) stale: Load,
     /// This process saw the host reconfigure the NIC and has removed nothing from it yet, so further additions are
     /// new configuration too. Not persisted: a restarted daemon cannot assume that.
     #[serde(skip)]
-    pub renewing: bool,
+    pub(crate) renewing: bool,
     /// Addresses are being added to the bridge, so missing ones were not removed externally.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub filling: bool,
+    pub(crate) filling: bool,
     /// The NIC's link type; absent in older entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub make: Option<Make>,
+    pub(crate) make: Option<Make>,
     /// Settings of the NIC before the move.
     #[serde(default)]
-    pub settings: Settings,
+    pub(crate) settings: Settings,
     /// VLAN links that are ports of the bridge now, by id.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub vlans: BTreeMap<u16, SubInterface>,
     /// The [boot ID](crate::host::sys::boot_id) when the host last configured the NIC; empty in older entries.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub boot: String,
+    pub(crate) boot: String,
 }
 
 /// Whether an address is a /32 or /128.
@@ -92,7 +92,7 @@ impl Load {
     }
 
     /// What this has and `other` lacks.
-    pub fn beyond(&self, other: &Self) -> Self {
+    pub(crate) fn beyond(&self, other: &Self) -> Self {
         Self {
             addresses: self.addresses.iter().filter(|address| !other.has(address.net())).cloned().collect(),
             routes: self.routes.iter().filter(|route| !other.routes.contains(route)).cloned().collect(),
@@ -126,7 +126,7 @@ impl Load {
     }
 
     /// The part of one family.
-    pub fn family(&self, ipv6: bool) -> Self {
+    pub(crate) fn family(&self, ipv6: bool) -> Self {
         Self {
             addresses: self.addresses.iter().filter(|a| a.is_ipv6() == ipv6).cloned().collect(),
             routes: self.routes.iter().filter(|r| r.is_ipv6() == ipv6).cloned().collect(),
@@ -187,7 +187,7 @@ impl Journal {
     ///
     /// # Errors
     /// If the entry cannot be parsed.
-    pub fn read_at(view: &View, key: &str) -> Result<Option<Self>, StepError> {
+    pub(crate) fn read_at(view: &View, key: &str) -> Result<Option<Self>, StepError> {
         let Some(text) = view.root_external_id(key) else { return Ok(None) };
         serde_json::from_str(text).map(Some).map_err(|error| {
             not_yet(
@@ -198,7 +198,7 @@ impl Journal {
     }
 
     /// The networks that have an entry.
-    pub fn networks(view: &View) -> Vec<String> {
+    pub(crate) fn networks(view: &View) -> Vec<String> {
         view.root_external_ids().filter_map(|(key, _)| key.strip_prefix(KEY)).map(str::to_owned).collect()
     }
 
@@ -231,7 +231,7 @@ impl Journal {
 
     /// Whether the entry predates this boot and the host has configured the NIC since, so that the NIC's state
     /// replaces it. A NIC without addresses may still get them later.
-    pub fn is_of_before(&self, nic: &Load, boot: &str) -> bool {
+    pub(crate) fn is_of_before(&self, nic: &Load, boot: &str) -> bool {
         !nic.addresses.is_empty() && !self.boot.is_empty() && !boot.is_empty() && self.boot != boot
     }
 
@@ -249,7 +249,7 @@ impl Journal {
 
     /// Drops the VIPs that were removed from the running bridge interface.
     #[must_use]
-    pub fn without_given_up(mut self, bridge: &Load) -> Self {
+    pub(crate) fn without_given_up(mut self, bridge: &Load) -> Self {
         // During a move or a refill, missing addresses may be due to a crash instead.
         if self.moved && !self.filling {
             self.stale.add(&self.load.give_up(bridge));
@@ -260,7 +260,7 @@ impl Journal {
     /// The entry for restoring the NIC: it includes manual additions to the bridge and omits what the host has
     /// dropped. `bridge` is the bridge interface's state, if it exists, and whether it is running.
     #[must_use]
-    pub fn going_home(mut self, nic: &Load, bridge: Option<(&Load, bool)>, boot: &str) -> Self {
+    pub(crate) fn going_home(mut self, nic: &Load, bridge: Option<(&Load, bool)>, boot: &str) -> Self {
         if let Some((bridge, true)) = bridge {
             self = self.without_given_up(bridge);
         }

@@ -3,9 +3,9 @@
 //! Other entries are preserved byte for byte and in place.
 
 /// Key of `Open_vSwitch:external_ids`: which bridge a network is reached by.
-pub const BRIDGES: &str = "ovn-bridge-mappings";
+pub(crate) const BRIDGES: &str = "ovn-bridge-mappings";
 /// Key of `Open_vSwitch:external_ids`: which MAC a chassis uses on a network.
-pub const MACS: &str = "ovn-chassis-mac-mappings";
+pub(crate) const MACS: &str = "ovn-chassis-mac-mappings";
 
 fn entry<'a>(part: &'a str, name: &str) -> Option<&'a str> {
     let (key, value) = part.trim().split_once(':')?;
@@ -13,17 +13,17 @@ fn entry<'a>(part: &'a str, name: &str) -> Option<&'a str> {
 }
 
 /// The value of a name.
-pub fn get<'a>(list: &'a str, name: &str) -> Option<&'a str> {
+pub(crate) fn get<'a>(list: &'a str, name: &str) -> Option<&'a str> {
     list.split(',').find_map(|part| entry(part, name))
 }
 
 /// Names and values.
-pub fn all(list: &str) -> Vec<(&str, &str)> {
+pub(crate) fn all(list: &str) -> Vec<(&str, &str)> {
     list.split(',').filter_map(|part| part.trim().split_once(':')).collect()
 }
 
 /// The list with `name:value`, once.
-pub fn with(list: &str, name: &str, value: &str) -> String {
+pub(crate) fn with(list: &str, name: &str, value: &str) -> String {
     let wanted = format!("{name}:{value}");
     let mut placed = false;
     let mut parts: Vec<&str> = Vec::new();
@@ -41,7 +41,7 @@ pub fn with(list: &str, name: &str, value: &str) -> String {
 }
 
 /// The list without a name; `None` when nothing is left.
-pub fn without(list: &str, name: &str) -> Option<String> {
+pub(crate) fn without(list: &str, name: &str) -> Option<String> {
     let parts: Vec<&str> = list.split(',').filter(|part| entry(part, name).is_none()).collect();
     let left = parts.join(",");
     (!left.is_empty()).then_some(left)

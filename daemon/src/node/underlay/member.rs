@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::gateway::selects;
 use crate::kube::{OwnNodeView, ProviderNetworkView, VlanView};
 use crate::node::init::StepError;
+use crate::routing::selects;
 
 use super::not_yet;
 
@@ -38,14 +38,14 @@ impl DesiredNetwork {
     }
 
     /// Name of the NIC once it is in the bridge.
-    pub fn device(&self) -> String {
+    pub(crate) fn device(&self) -> String {
         if self.exchange { crds::names::provider_bridge(&self.network) } else { self.nic.clone() }
     }
 }
 
 /// Whether a node belongs to a network.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Membership {
+pub(crate) enum Membership {
     /// It does.
     Member(DesiredNetwork),
     /// It does not.
@@ -55,7 +55,7 @@ pub enum Membership {
 }
 
 /// Decides membership by `nodeSelector` if set, else by `excludeNodes`.
-pub fn membership(
+pub(crate) fn membership(
     network: &ProviderNetworkView,
     vlans: &BTreeMap<Arc<str>, Arc<VlanView>>,
     node: &str,

@@ -16,13 +16,13 @@
 //! retried. A `balance-alb` bond keeps its own MAC addresses. Other entries of `ovn-bridge-mappings` and
 //! `ovn-chassis-mac-mappings` are preserved. When a NIC leaves its bridge, IPv6 is restored last.
 
-pub mod fdb;
+pub(crate) mod fdb;
 pub mod gateway;
-pub mod journal;
+pub(crate) mod journal;
 mod labels;
 mod legacy_journal;
 pub mod managers;
-pub mod mappings;
+pub(crate) mod mappings;
 pub mod member;
 mod mover;
 mod network;
@@ -34,7 +34,7 @@ mod teardown;
 mod trial;
 mod tunnel;
 mod uppers;
-pub mod vlans;
+pub(crate) mod vlans;
 
 pub(crate) use network::is_provider_bridge;
 pub use run::Underlay;

@@ -16,12 +16,12 @@ use crate::ovs::View;
 
 /// A NIC's link type, which distinguishes it from links with the same MAC (its VLANs, bond members).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Make {
+pub(crate) struct Make {
     /// The kernel's kind, empty for hardware.
-    pub kind: String,
+    pub(crate) kind: String,
     /// Id of a VLAN link.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub vlan: Option<u16>,
+    pub(crate) vlan: Option<u16>,
 }
 
 /// The MAC that a bridge was given.

@@ -111,8 +111,8 @@ fn relevant(view: &View) -> String {
 }
 
 impl Underlay {
-    /// Creates the reconciler.
-    pub fn new(context: NodeContext, flags: Arc<Flags>, managers: Managers) -> Self {
+    /// Creates the reconciler, which undoes a move that cuts `path`.
+    pub fn new(context: NodeContext, flags: Arc<Flags>, managers: Managers, path: &ApiPath) -> Self {
         Self {
             context,
             flags,
@@ -120,13 +120,8 @@ impl Underlay {
             reported: BTreeMap::new(),
             gateway_reported: None,
             lines: LogDedup::default(),
-            trials: Trials::open(&ApiPath::default(), "nics"),
+            trials: Trials::open(path, "nics"),
         }
-    }
-
-    /// Undoes a move that cuts this path.
-    pub(crate) fn guarding(self, path: &ApiPath) -> Self {
-        Self { trials: Trials::open(path, "nics"), ..self }
     }
 
     /// Runs until cancelled.
@@ -245,7 +240,7 @@ impl Underlay {
     }
 
     /// The networks that have a bridge or a journal entry on this node.
-    pub fn here(&self, view: &View) -> BTreeSet<String> {
+    pub(crate) fn here(&self, view: &View) -> BTreeSet<String> {
         let list = view.root_external_id(BRIDGES).unwrap_or_default();
         let mapped = mappings::all(list).into_iter().filter(|(_, bridge)| is_provider_bridge(view, bridge));
         let mapped = mapped.map(|(network, _)| network.to_owned());

@@ -23,13 +23,13 @@ fn path(family: &str, device: &str, name: &str) -> String {
 pub struct Settings {
     /// Kernel settings, `<family>/<name>`.
     #[serde(default)]
-    pub sysctls: BTreeMap<String, String>,
+    pub(crate) sysctls: BTreeMap<String, String>,
     /// The NIC computed checksums.
     #[serde(default)]
-    pub tx_checksum: bool,
+    pub(crate) tx_checksum: bool,
     /// NetworkManager managed it.
     #[serde(default)]
-    pub managed: bool,
+    pub(crate) managed: bool,
 }
 
 impl Settings {

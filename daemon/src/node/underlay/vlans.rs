@@ -18,7 +18,7 @@ use crate::node::init::StepError;
 use crate::ovs::{PortSpec, View, plan};
 
 /// The external ID of a Port that names the VLAN link it replaces.
-pub const SOURCE: &str = "provider-vlan-interface";
+pub(crate) const SOURCE: &str = "provider-vlan-interface";
 /// Longest name of a link.
 const LINK_NAME: usize = 15;
 
@@ -37,13 +37,13 @@ pub struct SubInterface {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub alias: Option<String>,
     /// Its addresses and routes, wherever they are now.
-    pub load: Load,
+    pub(crate) load: Load,
     /// Addresses are being added to the port, so missing ones were not removed externally.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub filling: bool,
+    pub(crate) filling: bool,
     /// What must still be removed from the port because the host recreated the link.
     #[serde(default, skip_serializing_if = "Load::is_empty")]
-    pub stale: Load,
+    pub(crate) stale: Load,
 }
 
 impl SubInterface {
@@ -64,12 +64,12 @@ impl SubInterface {
 }
 
 /// Alias of a link that was made for a provider network.
-pub fn alias(network: &str) -> String {
+pub(crate) fn alias(network: &str) -> String {
     format!("kube-ovn:{network}")
 }
 
 /// `eth0.5` is VLAN 5 on eth0.
-pub fn parse_name(name: &str) -> Option<(&str, u16)> {
+pub(crate) fn parse_name(name: &str) -> Option<(&str, u16)> {
     let (parent, id) = name.rsplit_once('.')?;
     let id = id.parse().ok().filter(|id| (1..4095).contains(id))?;
     (!parent.is_empty()).then_some((parent, id))
@@ -89,7 +89,7 @@ fn base32(bytes: &[u8]) -> String {
 }
 
 /// Name of the internal port of a VLAN.
-pub fn port_name(bridge: &str, id: u16) -> String {
+pub(crate) fn port_name(bridge: &str, id: u16) -> String {
     let plain = format!("{bridge}-vlan{id}");
     if plain.len() <= LINK_NAME {
         return plain;
@@ -103,7 +103,7 @@ pub fn port_name(bridge: &str, id: u16) -> String {
 ///
 /// # Errors
 /// If a listed link is not a VLAN on the NIC, or two have the same ID.
-pub fn wanted(
+pub(crate) fn wanted(
     desired: &DesiredNetwork,
     on_nic: &[(String, u16)],
     others: &BTreeSet<String>,

@@ -4,38 +4,38 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::gateway::prefixes;
 use crate::host::netlink::Mac;
 use crate::kube::{PodKey, ServiceView, SubnetView, VlanView};
 use crate::node::underlay::is_provider_bridge;
 use crate::node::underlay::mappings::{self, BRIDGES};
 use crate::ovs::openflow::{Flow, Protocol};
 use crate::ovs::{BR_INT, View};
+use crate::routing::prefixes;
 
 /// Cookie of flows for IPv4, and of those for IPv6 by its last bit.
-pub const COOKIE: u64 = 0x1000;
+pub(crate) const COOKIE: u64 = 0x1000;
 /// The mask that identifies managed cookies.
-pub const COOKIES: u64 = !1;
+pub(crate) const COOKIES: u64 = !1;
 const PRIORITY: u16 = 10_000;
 
 /// The objects.
 #[derive(Clone, Copy, Debug)]
-pub struct Objects<'a> {
+pub(crate) struct Objects<'a> {
     /// Services of type LoadBalancer.
-    pub services: &'a BTreeMap<PodKey, Arc<ServiceView>>,
+    pub(crate) services: &'a BTreeMap<PodKey, Arc<ServiceView>>,
     /// All Subnets.
-    pub subnets: &'a BTreeMap<Arc<str>, Arc<SubnetView>>,
+    pub(crate) subnets: &'a BTreeMap<Arc<str>, Arc<SubnetView>>,
     /// All Vlans.
-    pub vlans: &'a BTreeMap<Arc<str>, Arc<VlanView>>,
+    pub(crate) vlans: &'a BTreeMap<Arc<str>, Arc<VlanView>>,
 }
 
 /// The desired flows on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DesiredFlows {
+pub(crate) struct DesiredFlows {
     /// The flows of every provider bridge, including those with none.
-    pub bridges: BTreeMap<String, BTreeSet<Flow>>,
+    pub(crate) bridges: BTreeMap<String, BTreeSet<Flow>>,
     /// Services that cannot be served, with UID and reason.
-    pub problems: BTreeMap<PodKey, (String, String)>,
+    pub(crate) problems: BTreeMap<PodKey, (String, String)>,
 }
 
 /// The path of packets to a Subnet's addresses.
@@ -91,7 +91,7 @@ fn subnet_of<'a>(objects: Objects<'a>, service: &ServiceView, address: IpAddr) -
 }
 
 /// Computes the flows. If two Services use the same address and port, the first by namespace and name wins.
-pub fn desired_flows(view: &View, objects: Objects<'_>) -> DesiredFlows {
+pub(crate) fn desired_flows(view: &View, objects: Objects<'_>) -> DesiredFlows {
     let mut desired_flows = DesiredFlows::default();
     for (_, bridge) in mappings::all(view.root_external_id(BRIDGES).unwrap_or_default()) {
         if is_provider_bridge(view, bridge) {

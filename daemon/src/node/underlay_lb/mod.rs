@@ -8,7 +8,7 @@
 //!
 //! `weir ofctl NODE dump-flows br-NETWORK cookie=0x1000/-1` lists them; IPv6 has the cookie `0x1001`.
 
-pub mod desired;
+pub(crate) mod desired;
 mod run;
 
 pub use run::UnderlayLb;

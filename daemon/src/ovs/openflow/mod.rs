@@ -7,7 +7,7 @@ pub mod flow;
 mod session;
 mod wire;
 
-pub use flow::{Flow, Protocol, Seen};
+pub use flow::{Flow, Protocol};
 pub use session::Session;
 
 /// An OpenFlow failure.

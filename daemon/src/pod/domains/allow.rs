@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use secure::Slots;
+use runtime::serve::Slots;
 use tokio::time::{sleep, timeout};
 
 use super::message::Lookup;

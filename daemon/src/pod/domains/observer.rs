@@ -13,7 +13,7 @@ use anyhow::{Context, Result, ensure};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use secure::Slots;
+use runtime::serve::Slots;
 use socket2::{Domain, Socket, Type};
 use tokio::io::Interest;
 use tokio::sync::oneshot;

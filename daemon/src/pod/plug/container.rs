@@ -20,7 +20,7 @@ use crate::host::sys::{
 
 /// The desired configuration of the interface.
 #[derive(Clone, Debug)]
-pub struct Interface {
+pub(crate) struct Interface {
     /// Name.
     pub name: String,
     /// MAC.
@@ -30,20 +30,20 @@ pub struct Interface {
     /// Addresses with prefix lengths.
     pub addresses: Vec<IpNet>,
     /// Next hops of the default route, one per family; none leaves it alone.
-    pub default_gateways: Vec<IpAddr>,
+    pub(crate) default_gateways: Vec<IpAddr>,
     /// Extra routes.
     pub routes: Vec<(Option<IpNet>, Option<IpAddr>)>,
     /// Skip duplicate address detection, as OVN guarantees uniqueness.
-    pub no_dad: bool,
+    pub(crate) no_dad: bool,
     /// The device's alias: its name before it came into the pod.
     pub alias: String,
 }
 
 /// A pod's namespace with the sockets that reach into it.
 #[derive(Debug)]
-pub struct Container {
+pub(crate) struct Container {
     /// Netlink inside.
-    pub netlink: Netlink,
+    pub(crate) netlink: Netlink,
     reach: Reachability,
     packets: io::Result<PacketSocket>,
     /// Present if TX checksum offload must be disabled.
@@ -54,7 +54,7 @@ pub struct Container {
 
 /// Gratuitous ARP and neighbour advertisement frames, ready to send.
 #[derive(Debug)]
-pub struct Announcement {
+pub(crate) struct Announcement {
     socket: PacketSocket,
     link: u32,
     frames: Vec<Vec<u8>>,
@@ -62,7 +62,7 @@ pub struct Announcement {
 
 impl Announcement {
     /// Sends the frames. Best effort: stale neighbour entries expire anyway.
-    pub fn send(&self) {
+    pub(crate) fn send(&self) {
         for frame in &self.frames {
             if let Err(error) = self.socket.send(self.link, frame) {
                 tracing::debug!(error = %error, "failed to announce an address");
@@ -82,7 +82,7 @@ impl Container {
     ///
     /// # Errors
     /// If the namespace cannot be entered or a sysctl not be set.
-    pub async fn enter(
+    pub(crate) async fn enter(
         namespace: &Namespace,
         interface: &str,
         tx_checksum_off: bool,
@@ -113,7 +113,7 @@ impl Container {
     ///
     /// # Errors
     /// If the interface is missing or the kernel refuses.
-    pub async fn configure(&self, wanted: &Interface) -> Result<Link, PlugError> {
+    pub(crate) async fn configure(&self, wanted: &Interface) -> Result<Link, PlugError> {
         let link = self.bring_up(wanted, true).await?;
         self.route(&link, wanted).await?;
         Ok(link)
@@ -124,7 +124,7 @@ impl Container {
     ///
     /// # Errors
     /// If the interface is missing or the kernel refuses.
-    pub async fn bring_up(&self, wanted: &Interface, addressed: bool) -> Result<Link, PlugError> {
+    pub(crate) async fn bring_up(&self, wanted: &Interface, addressed: bool) -> Result<Link, PlugError> {
         self.try_bring_up(wanted, addressed).await.map_err(failed)
     }
 
@@ -132,7 +132,7 @@ impl Container {
     ///
     /// # Errors
     /// If the netlink request fails.
-    pub async fn route(&self, link: &Link, wanted: &Interface) -> Result<(), PlugError> {
+    pub(crate) async fn route(&self, link: &Link, wanted: &Interface) -> Result<(), PlugError> {
         self.try_route(link, wanted).await.map_err(failed)
     }
 
@@ -206,7 +206,12 @@ impl Container {
     }
 
     /// Builds the announcement of `addresses`. `None` on a second call or without a packet socket.
-    pub fn announcement(&mut self, link: &Link, mac: Mac, addresses: &[IpNet]) -> Option<Announcement> {
+    pub(crate) fn announcement(
+        &mut self,
+        link: &Link,
+        mac: Mac,
+        addresses: &[IpNet],
+    ) -> Option<Announcement> {
         let taken = Err(io::Error::from(io::ErrorKind::NotConnected));
         let socket = std::mem::replace(&mut self.packets, taken).ok()?;
         let frame = |net: &IpNet| match net.addr() {
@@ -220,7 +225,7 @@ impl Container {
     ///
     /// # Errors
     /// If the kernel cannot be asked.
-    pub async fn silent_gateways(
+    pub(crate) async fn silent_gateways(
         &mut self,
         link: &Link,
         gateways: &[IpAddr],
@@ -235,7 +240,7 @@ impl Container {
     ///
     /// # Errors
     /// If the netlink request fails.
-    pub async fn routes(&self, link: u32) -> Result<Vec<ApiRoute>, PlugError> {
+    pub(crate) async fn routes(&self, link: u32) -> Result<Vec<ApiRoute>, PlugError> {
         let routes = self.netlink.routes().await.map_err(failed)?;
         Ok(routes
             .iter()
@@ -248,7 +253,7 @@ impl Container {
     ///
     /// # Errors
     /// If the netlink request fails.
-    pub async fn delete_default_routes(&self, ipv6: bool) -> Result<(), PlugError> {
+    pub(crate) async fn delete_default_routes(&self, ipv6: bool) -> Result<(), PlugError> {
         let error = |error: netlink::Error| PlugError::new(Stage::RemoveDefaultRoute, error.to_string());
         for route in self.netlink.routes().await.map_err(error)? {
             let managed = route.table == MAIN_TABLE && route.destination.addr().is_ipv6() == ipv6;

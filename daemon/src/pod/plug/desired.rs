@@ -12,18 +12,18 @@ use ipnet::IpNet;
 use super::error::{PlugError, Stage};
 use super::{names, vhost};
 use crate::host::netlink::Mac;
-pub use crate::kube::is_ovn_provider;
+pub(crate) use crate::kube::is_ovn_provider;
 use crate::kube::{PodView, SubnetView};
 use crate::ovs::PortQos;
 use crate::pod::qos::limits;
 
 /// The desired state of one pod interface.
 #[derive(Clone, Debug, PartialEq)]
-pub struct DesiredInterface {
+pub(crate) struct DesiredInterface {
     /// UID of the pod.
     pub pod_uid: String,
     /// `iface-id`, the name of the logical switch port.
-    pub port_name: String,
+    pub(crate) port_name: String,
     /// Name inside the pod.
     pub if_name: String,
     /// Subnet; empty when the annotations name none.
@@ -38,35 +38,35 @@ pub struct DesiredInterface {
     /// Gateways of the families present.
     pub gateways: Vec<IpAddr>,
     /// Whether the default route goes through this interface.
-    pub default_route: bool,
+    pub(crate) default_route: bool,
     /// Invalid routes, for an event.
     pub routes: Vec<(Option<IpNet>, Option<IpAddr>)>,
     /// Routes that are none, for the event.
-    pub bad_routes: Vec<String>,
+    pub(crate) bad_routes: Vec<String>,
     /// Other input that was ignored, for the event.
-    pub warnings: Vec<String>,
+    pub(crate) warnings: Vec<String>,
     /// The provider is OVN and Weir creates the interface.
-    pub is_ovn: bool,
+    pub(crate) is_ovn: bool,
     /// Limits of its traffic.
     pub qos: PortQos,
     /// Requested limits that cannot be applied, with remedies.
-    pub qos_notes: Vec<String>,
+    pub(crate) qos_notes: Vec<String>,
     /// Annotations that this version does not support.
-    pub unsupported: Vec<String>,
+    pub(crate) unsupported: Vec<String>,
     /// Provider of the request, never empty.
     pub provider: String,
     /// How the interface is made.
     pub nic: NicKind,
     /// Provider network of an underlay pod.
-    pub provider_network: Option<String>,
+    pub(crate) provider_network: Option<String>,
     /// The pod is the target of a VM migration: its IP is still live on the source, and its gateway does not answer
     /// here yet.
-    pub migrating: bool,
+    pub(crate) migrating: bool,
 }
 
 /// How a pod's interface is made.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum NicKind {
+pub(crate) enum NicKind {
     /// A veth pair, one end in OVS.
     #[default]
     Veth,
@@ -79,7 +79,7 @@ const MIGRATION_JOB: &str = "kubevirt.io/migrationJobName";
 
 /// Whether the controller has finished annotating a pod.
 #[derive(Clone, Debug)]
-pub enum Readiness {
+pub(crate) enum Readiness {
     /// Everything is there.
     Ready(Box<DesiredInterface>),
     /// Not yet; the stage and message are reported on timeout.
@@ -89,7 +89,7 @@ pub enum Readiness {
 }
 
 /// The provider without the interface name that Multus users may append.
-pub fn base_provider<'a>(provider: &'a str, if_name: &str) -> &'a str {
+pub(crate) fn base_provider<'a>(provider: &'a str, if_name: &str) -> &'a str {
     provider.strip_suffix(if_name).and_then(|rest| rest.strip_suffix('.')).unwrap_or(provider)
 }
 
@@ -97,7 +97,7 @@ pub fn base_provider<'a>(provider: &'a str, if_name: &str) -> &'a str {
 ///
 /// # Errors
 /// Stage `provider` when no subnet names it.
-pub fn check_provider<'a>(
+pub(crate) fn check_provider<'a>(
     request: &CniRequest,
     subnets: impl Iterator<Item = &'a SubnetView>,
 ) -> Result<Option<String>, PlugError> {
@@ -117,13 +117,13 @@ pub fn check_provider<'a>(
 }
 
 /// Reads the pod's annotations. They are untrusted until the IP object confirms them.
-pub fn readiness(request: &CniRequest, pod: &PodView) -> Readiness {
+pub(crate) fn readiness(request: &CniRequest, pod: &PodView) -> Readiness {
     ready(read(request, pod, None))
 }
 
 /// Like [`readiness`], for repairing a running pod. Annotations that have become invalid must not cost it its
 /// network: invalid limits stay `as_before` and invalid routes are dropped.
-pub fn readiness_again(request: &CniRequest, pod: &PodView, as_before: PortQos) -> Readiness {
+pub(crate) fn readiness_again(request: &CniRequest, pod: &PodView, as_before: PortQos) -> Readiness {
     ready(read(request, pod, Some(as_before)))
 }
 

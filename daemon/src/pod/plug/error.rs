@@ -142,7 +142,7 @@ impl PlugError {
 
     /// Prefixes the message with the pod and interface and fills in a default remedy, for the CNI response.
     #[must_use]
-    pub fn about(mut self, request: &CniRequest) -> Self {
+    pub(crate) fn about(mut self, request: &CniRequest) -> Self {
         if self.remedy.is_empty() {
             self.remedy = self.stage.remedy(request);
         }
@@ -161,7 +161,7 @@ impl PlugError {
 
     /// As [`PlugError::about`], for a call that is about a whole network.
     #[must_use]
-    pub fn about_network(mut self, network: &str) -> Self {
+    pub(crate) fn about_network(mut self, network: &str) -> Self {
         if self.remedy.is_empty() {
             self.remedy = self.stage.remedy(&CniRequest::default());
         }
@@ -170,7 +170,7 @@ impl PlugError {
     }
 
     /// The body of the answer.
-    pub fn response(&self) -> CniResponse {
+    pub(crate) fn response(&self) -> CniResponse {
         CniResponse::failure(&self.message).with_code(self.code).with_remedy(&self.remedy)
     }
 }

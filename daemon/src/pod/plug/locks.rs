@@ -27,7 +27,7 @@ pub struct RunningAdd {
     key: (String, String),
     number: u64,
     /// Cancelled by a DEL of the same interface.
-    pub cancelled: CancellationToken,
+    pub(crate) cancelled: CancellationToken,
 }
 
 impl Drop for RunningAdd {
@@ -64,7 +64,7 @@ impl Locks {
     }
 
     /// Cancels all ADDs of the interface.
-    pub fn cancel_add(&self, container: &str, interface: &str) {
+    pub(crate) fn cancel_add(&self, container: &str, interface: &str) {
         let running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(adds) = running.adds.get(&(container.to_owned(), interface.to_owned())) {
             adds.values().for_each(CancellationToken::cancel);

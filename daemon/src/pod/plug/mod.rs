@@ -13,9 +13,9 @@ mod bridge_probe;
 mod check;
 mod choices;
 pub(crate) mod conflict;
-pub mod container;
+pub(crate) mod container;
 mod del;
-pub mod desired;
+pub(crate) mod desired;
 mod device;
 pub mod error;
 mod finish;
@@ -26,7 +26,7 @@ pub mod names;
 mod origin;
 pub mod orphans;
 mod port;
-pub mod port_cache;
+pub(crate) mod port_cache;
 pub mod prepared;
 mod reaper;
 mod repair;
@@ -45,8 +45,9 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 pub(crate) use del::without_port;
-pub use error::{PlugError, Stage};
-pub use locks::Locks;
+pub(crate) use error::PlugError;
+pub use error::Stage;
+pub(crate) use locks::Locks;
 
 use crate::base::flags::Flags;
 use crate::host::hostnet::HostNet;
@@ -129,6 +130,7 @@ impl Default for Timeouts {
 
 /// The state shared by all CNI calls.
 pub struct Plugger {
+    pub flags: Arc<Flags>,
     /// This node.
     pub node: String,
     /// Watched objects.
@@ -154,10 +156,8 @@ pub struct Plugger {
     /// Limits concurrent ADDs: each costs sockets, buffers and briefly a thread, and hundreds of pods may start at
     /// once.
     pub at_once: tokio::sync::Semaphore,
-    /// The daemon's flags, if the probe proxy is on.
-    pub(crate) probe_proxy: Option<Arc<Flags>>,
     /// The directories of vhost-user sockets.
-    pub(crate) vhost: Option<vhost::Folders>,
+    pub(crate) vhost: vhost::Folders,
     /// Held while virtual functions and their records change.
     functions: tokio::sync::Mutex<()>,
     /// Deletes links.
@@ -190,39 +190,38 @@ impl Plugger {
     /// Creates the shared state.
     #[allow(clippy::too_many_arguments)]
     pub fn new(
-        node: String,
+        flags: Arc<Flags>,
+        client: Option<kube::Client>,
         cluster: Arc<Cluster>,
         ovs: Ovs,
         host: HostNet,
         network: watch::Receiver<Option<NodeNetwork>>,
         recorder: Recorder,
         metrics: Arc<Metrics>,
-        patience: Timeouts,
-        locks: Locks,
     ) -> Self {
         Self {
-            node,
+            node: flags.node_name(),
             cluster,
             ovs,
             host,
             network,
             recorder,
             metrics,
-            patience,
-            lookup: None,
-            detect_conflicts: true,
+            patience: Timeouts::default(),
+            lookup: client.map(PodLookup::new),
+            detect_conflicts: flags.enable_arp_detect_ip_conflict,
             prepared: prepared::Prepared::default(),
             at_once: tokio::sync::Semaphore::new(AT_ONCE),
-            probe_proxy: None,
-            vhost: None,
+            vhost: vhost::Folders::new(&flags.kubelet_dir, &flags.ovs_folder()),
             functions: tokio::sync::Mutex::default(),
             reaper: reaper::Reaper::default(),
-            locks,
+            locks: Locks::default(),
             limits: crate::pod::qos::QosStatus::default(),
             own: port_cache::OwnChanges::default(),
             version_mismatch: watch::Sender::default(),
             running: Arc::default(),
             last_call: Mutex::new(Instant::now()),
+            flags,
         }
     }
 
@@ -238,23 +237,23 @@ impl Plugger {
 }
 
 /// External id that holds the path of the pod's namespace.
-pub const NETNS: &str = "pod_netns";
+pub(crate) const NETNS: &str = "pod_netns";
 /// External id that identifies that namespace if the path is reused (Weir only).
-pub const NETNS_ID: &str = "netns_id";
+pub(crate) const NETNS_ID: &str = "netns_id";
 /// External id that holds the time of the interface's first ADD, in microseconds since the Unix epoch (Weir only).
 pub(crate) const ATTACHED: &str = "attached_at";
 /// External id that holds the pod's UID (Weir only).
-pub const POD_UID: &str = "pod_uid";
+pub(crate) const POD_UID: &str = "pod_uid";
 /// External id that holds the container id (Weir only).
-pub const CONTAINER_ID: &str = "container_id";
+pub(crate) const CONTAINER_ID: &str = "container_id";
 /// External id that holds the name inside the pod (Weir only).
-pub const IF_NAME: &str = "ifname";
+pub(crate) const IF_NAME: &str = "ifname";
 /// External id that holds the CNI network's name (Weir only).
-pub const NETWORK: &str = "cni_network";
+pub(crate) const NETWORK: &str = "cni_network";
 /// External id that holds the provider of the attachment (Weir only).
-pub const PROVIDER: &str = "cni_provider";
+pub(crate) const PROVIDER: &str = "cni_provider";
 /// External id that holds the network configuration's routes as JSON, for repairs (Weir only).
-pub const ROUTES: &str = "cni_routes";
+pub(crate) const ROUTES: &str = "cni_routes";
 
 #[cfg(test)]
 mod tests {

@@ -12,9 +12,9 @@ const ID_LENGTH: usize = 12;
 const ENOUGH: usize = 5;
 
 /// The suffix of veth host ends.
-pub const HOST: &str = "_h";
+pub(crate) const HOST: &str = "_h";
 /// The suffix of internal ports.
-pub const INTERNAL: &str = "_c";
+pub(crate) const INTERNAL: &str = "_c";
 
 /// The host end of a pod's veth pair. For `eth0` it is the first 12 characters of the container ID and `_h`; other
 /// interfaces shorten the ID to fit their name, after KubeVirt's 14-character `pod…` names are shortened. If too
@@ -29,12 +29,12 @@ pub fn container_nic(container_id: &str, if_name: &str) -> String {
 }
 
 /// Whether a link of the host is a pod's end.
-pub fn is_host_end(name: &str) -> bool {
+pub(crate) fn is_host_end(name: &str) -> bool {
     name.ends_with(HOST) || (name.starts_with("wp") && name.len() == 15)
 }
 
 /// Whether a name is certainly a [`host_nic`]: it starts with the hex digits of a container ID.
-pub fn is_of_a_container(name: &str) -> bool {
+pub(crate) fn is_of_a_container(name: &str) -> bool {
     let id = name.strip_suffix(HOST).and_then(|rest| rest.split('_').next()).unwrap_or_default();
     name.len() >= ID_LENGTH + HOST.len()
         && id.len() >= ENOUGH

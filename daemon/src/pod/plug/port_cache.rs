@@ -31,7 +31,7 @@ const EXTERNAL_IDS: [&str; 15] = [
 
 /// The daemon's own port changes since the last scan.
 #[derive(Debug, Default)]
-pub struct OwnChanges(Mutex<Changes>);
+pub(crate) struct OwnChanges(Mutex<Changes>);
 
 #[derive(Debug, Default)]
 struct Changes {
@@ -84,7 +84,7 @@ fn external_ids(interface: &Interface) -> Vec<Option<String>> {
 
 /// Pods' ports as they were last seen.
 #[derive(Debug, Default)]
-pub struct PortCache(BTreeMap<String, Seen>);
+pub(crate) struct PortCache(BTreeMap<String, Seen>);
 
 impl PortCache {
     /// Updates the cache from `view`. Returns ports that were removed externally or whose external IDs changed.

@@ -12,9 +12,9 @@ use super::container::Interface;
 use super::desired::{DesiredInterface, NicKind};
 use super::error::{PlugError, Stage};
 use super::{NodeNetwork, names};
-use crate::gateway::policy::{PolicyRule, rules_of_pod};
 use crate::kube::{NodeView, SubnetView};
 use crate::ovs::BR_INT;
+use crate::routing::policy::{PolicyRule, rules_of_pod};
 
 /// Below this the kernel has no IPv6 (RFC 8200 §5).
 const IPV6_MIN_MTU: u32 = 1280;

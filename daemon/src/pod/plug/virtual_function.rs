@@ -132,7 +132,6 @@ impl Settings {
                 VfSetting::Mac(mac) => values.mac = self.mac.and(Some(mac.0)),
                 VfSetting::Vlan(id, priority) => values.vlan = self.vlan.and(Some((id, priority))),
                 VfSetting::Rate(lowest, highest) => values.rate = self.rate.and(Some((lowest, highest))),
-                _ => {}
             }
         }
         values

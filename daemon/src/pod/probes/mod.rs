@@ -19,7 +19,6 @@ use tokio_util::sync::CancellationToken;
 
 use self::kubelet::Kubelet;
 pub(crate) use self::targets::Targets;
-use crate::base::flags::Flags;
 use crate::kube::{EventType, ObjectRef, PodView};
 use crate::pod::plug::desired::DesiredInterface;
 use crate::pod::plug::{PlugError, Plugger, Stage};
@@ -30,35 +29,20 @@ const PAUSE: Duration = Duration::from_secs(1);
 const TAKEOVER: Duration = Duration::from_millis(5);
 
 /// Runs the proxy, if it is enabled, and records warnings until cancelled.
-pub async fn run(plugger: Arc<Plugger>, flags: Arc<Flags>, cancel: CancellationToken) {
-    run_with(plugger, flags, None, cancel).await;
-}
-
-/// Like [`run`]. Only with a client can the proxy identify the kubelet.
-pub(crate) async fn run_with(
-    plugger: Arc<Plugger>,
-    flags: Arc<Flags>,
-    client: Option<kube::Client>,
-    cancel: CancellationToken,
-) {
-    let targets = Targets::new(&plugger, &flags);
+pub(crate) async fn run(plugger: Arc<Plugger>, client: kube::Client, cancel: CancellationToken) {
+    let targets = Targets::new(&plugger, &plugger.flags);
     let warnings = cancel.run_until_cancelled(warn(&plugger, &targets));
     tokio::join!(serve(&targets, client, &cancel), warnings);
 }
 
 /// Runs the proxy until it is stopped and has finished the open probes. While another process has its port, it waits.
-pub(crate) async fn serve(targets: &Targets<'_>, client: Option<kube::Client>, stop: &CancellationToken) {
+pub(crate) async fn serve(targets: &Targets<'_>, client: kube::Client, stop: &CancellationToken) {
     if !targets.is_proxied() {
         return stop.cancelled().await;
     }
 
     let kubelet = Kubelet::default();
-    let follow_port = async {
-        if let Some(client) = client {
-            kubelet.follow_port(client, targets.node).await;
-        }
-    };
-
+    let follow_port = kubelet.follow_port(client, targets.node);
     let proxy = async {
         // With incomplete caches it would turn probes away that another process could answer.
         stop.run_until_cancelled(targets.loaded()).await;
@@ -86,7 +70,7 @@ pub(crate) async fn serve(targets: &Targets<'_>, client: Option<kube::Client>, s
 
 /// Refuses a new interface if the kubelet's requests for its pod could act on a pod that is already attached.
 pub(crate) fn admit(plugger: &Plugger, pod: &PodView, wanted: &DesiredInterface) -> Result<(), PlugError> {
-    let flags = plugger.probe_proxy.as_deref();
+    let flags = Some(&*plugger.flags).filter(|flags| flags.proxies_probes());
     let Some(to) = flags.and_then(|flags| Targets::new(plugger, flags).taken(pod, wanted)) else {
         return Ok(());
     };

@@ -11,7 +11,7 @@ use anyhow::Context;
 use futures::future::select_all;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use secure::{Slot, Slots};
+use runtime::serve::{Slot, Slots};
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -22,9 +22,9 @@ use super::declared::Declared;
 use super::kubelet::{Caller, Kubelet};
 use super::request::{self, Next};
 use super::targets::{Target, Targets, is_doubtful_hook, owner, recipient};
-use crate::gateway::probes::{PORT, PROXY, REFUSE};
 use crate::host::netlink::Queue;
 use crate::kube::ProbeRequest;
+use crate::routing::probes::{PORT, PROXY, REFUSE};
 
 /// How long a pod may take to accept a connection. The kubelet's own timeout is usually shorter.
 const CONNECT: Duration = Duration::from_secs(10);

@@ -8,8 +8,6 @@ use std::sync::Arc;
 
 use super::overlap::{self, Overlap, REFERER};
 use crate::base::flags::Flags;
-use crate::gateway::prefixes;
-use crate::gateway::probes::is_isolated;
 use crate::host::hostnet::HostNet;
 use crate::host::sys::Namespace;
 use crate::kube::{Cluster, PodView, Probe, ProbeRequest};
@@ -17,6 +15,8 @@ use crate::ovs::{Interface, Ovs};
 use crate::pod::attachments::pod_of;
 use crate::pod::plug::desired::DesiredInterface;
 use crate::pod::plug::{ATTACHED, IF_NAME, NETNS, Plugger, sandbox};
+use crate::routing::prefixes;
+use crate::routing::probes::is_isolated;
 
 /// A pod in a custom VPC that has a sandbox and probes.
 #[derive(Clone)]

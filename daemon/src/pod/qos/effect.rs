@@ -48,9 +48,6 @@ pub enum Enforcement {
 }
 
 impl Enforcement {
-    /// All metric label values.
-    pub const WORDS: [&'static str; 7] = crate::telemetry::metrics::QOS_MECHANISMS;
-
     /// The metric label value.
     pub fn as_str(&self) -> &'static str {
         match self {
@@ -86,14 +83,14 @@ pub struct Effect {
 impl Effect {
     /// Swaps the directions.
     #[must_use]
-    pub fn crossed(self) -> Self {
+    pub(crate) fn crossed(self) -> Self {
         Self { egress: self.ingress, ingress: self.egress }
     }
 
     /// `wanted` without the limits that OVS should enforce but does not. Writing this and then `wanted` makes
     /// ovs-vswitchd reinstall them. A limit that was already missing for the same reason is not retried.
     #[must_use]
-    pub fn without_lost(&self, before: Option<&Self>, wanted: &PortQos) -> PortQos {
+    pub(crate) fn without_lost(&self, before: Option<&Self>, wanted: &PortQos) -> PortQos {
         let mut kept = wanted.clone();
         if before.is_some_and(|before| before.egress == Enforcement::Police)
             && !matches!(self.egress, Enforcement::Police | Enforcement::Unlimited)

@@ -26,7 +26,7 @@ fn every_metric_label_is_listed() {
         Enforcement::Netem,
         Enforcement::Missing("x".into()),
     ];
-    assert_eq!(all.each_ref().map(Enforcement::as_str), Enforcement::WORDS);
+    assert_eq!(all.each_ref().map(Enforcement::as_str), crate::telemetry::metrics::QOS_MECHANISMS);
 }
 
 #[test]

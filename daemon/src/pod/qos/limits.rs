@@ -19,7 +19,7 @@ pub struct Invalid {
     /// Its value.
     pub value: String,
     /// What is wrong with it.
-    pub problem: String,
+    pub(crate) problem: String,
     /// What to do about it.
     pub remedy: String,
 }
@@ -30,7 +30,7 @@ pub struct Limits {
     /// The OVS settings.
     pub qos: PortQos,
     /// Warnings about conflicting or defaulted values, with remedies.
-    pub notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
 }
 
 /// Highest rate in Mbit/s: the policing column's unit, kbit/s, has to fit the kernel's 32 bits.
@@ -38,10 +38,6 @@ const MAX_RATE: f64 = 4_294_967.0;
 
 /// The most delayed packets of an interface. They take the node's memory, and do not count towards the pod's limit.
 const MAX_QUEUE: u32 = 10_000;
-
-/// Annotations that this module reads, by their last part.
-pub const KEYS: [&str; 8] =
-    ["ingress_rate", "egress_rate", "ingress_burst", "egress_burst", "latency", "limit", "loss", "jitter"];
 
 /// Reads the limits of one interface; `get` looks an annotation up by its last part.
 ///
@@ -56,7 +52,7 @@ pub fn read<'a>(get: impl Fn(&'static str) -> Option<&'a str>) -> Result<Limits,
 ///
 /// # Errors
 /// As [`read`]. A bad bandwidth annotation is only a note.
-pub fn read_pod(pod: &PodView, provider: &str, primary: bool) -> Result<Limits, Invalid> {
+pub(crate) fn read_pod(pod: &PodView, provider: &str, primary: bool) -> Result<Limits, Invalid> {
     let mut notes = Vec::new();
     let [ingress, egress] = BANDWIDTH.map(|key| {
         let text = pod.annotations.get(key).filter(|_| primary)?.trim();
@@ -103,7 +99,7 @@ fn quantity(text: &str) -> Option<f64> {
 ///
 /// # Errors
 /// As [`read`].
-pub fn read_node<'a>(get: impl Fn(&'static str) -> Option<&'a str>) -> Result<Limits, Invalid> {
+pub(crate) fn read_node<'a>(get: impl Fn(&'static str) -> Option<&'a str>) -> Result<Limits, Invalid> {
     let across = |key| match key {
         "ingress_rate" => "egress_rate",
         "egress_rate" => "ingress_rate",

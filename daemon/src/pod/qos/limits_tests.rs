@@ -1,6 +1,10 @@
 use super::*;
 use proptest::prelude::*;
 
+/// Annotations that `read` looks up, by their last part.
+const KEYS: [&str; 8] =
+    ["ingress_rate", "egress_rate", "ingress_burst", "egress_burst", "latency", "limit", "loss", "jitter"];
+
 fn of(pairs: &[(&'static str, &'static str)]) -> Result<Limits, Invalid> {
     read(|key| pairs.iter().find(|(name, _)| *name == key).map(|(_, value)| *value))
 }

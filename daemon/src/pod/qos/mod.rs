@@ -18,4 +18,4 @@ mod status;
 pub use effect::{Effect, End, Enforcement, PodEnd, settle};
 pub(crate) use effect::{NODE_SHAPER, NODE_SHAPER_ALIAS};
 pub use reconciler::QosReconciler;
-pub use status::{Entry, QosStatus};
+pub(crate) use status::QosStatus;

@@ -52,7 +52,7 @@ struct PortDevices<'a> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Passed {
     /// Ports whose rows were changed.
-    pub changed: usize,
+    pub(crate) changed: usize,
     /// Something should be retried soon.
     pub again: bool,
 }

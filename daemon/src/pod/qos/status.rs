@@ -40,7 +40,7 @@ impl QosStatus {
     }
 
     /// Forgets a port. Returns whether it was known.
-    pub fn forget(&self, name: &str) -> bool {
+    pub(crate) fn forget(&self, name: &str) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(name).is_some()
     }
 
@@ -58,7 +58,7 @@ impl QosStatus {
     }
 
     /// Number of limited ports by direction and mechanism.
-    pub fn counts(&self) -> BTreeMap<(&'static str, &'static str), i64> {
+    pub(crate) fn counts(&self) -> BTreeMap<(&'static str, &'static str), i64> {
         let mut counts = BTreeMap::new();
         for entry in self.0.lock().unwrap_or_else(PoisonError::into_inner).values() {
             for (direction, hold) in [("egress", &entry.effect.egress), ("ingress", &entry.effect.ingress)] {

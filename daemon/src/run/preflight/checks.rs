@@ -21,12 +21,14 @@ fn finding(
 }
 
 /// Runs all checks and returns the findings, most severe first.
-pub fn check(facts: &Facts, flags: &Flags) -> Vec<Finding> {
+pub(crate) fn check(mut facts: Facts, flags: &Flags) -> Vec<Finding> {
+    let hidden_chain = super::cni_files::review(&mut facts.configurations, flags);
+
     let mut findings = contradictions(flags);
-    findings.extend(switch(facts, flags));
-    findings.extend(kernel(facts, flags));
-    findings.extend(tunnel(facts, flags));
-    findings.extend(configuration(facts, flags));
+    findings.extend(switch(&facts, flags));
+    findings.extend(kernel(&facts, flags));
+    findings.extend(tunnel(&facts, flags));
+    findings.extend(configuration(&facts, flags));
     if let Some(ahead) = facts.clock_ahead.filter(|ahead| ahead.abs() > CLOCK_TOLERANCE) {
         let side = if ahead > 0 { "ahead of" } else { "behind" };
         findings.push(finding(
@@ -44,12 +46,14 @@ pub fn check(facts: &Facts, flags: &Flags) -> Vec<Finding> {
             crate::api::readiness::permit(&facts.forbidden),
         ));
     }
+
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
+    findings.extend(hidden_chain);
     findings
 }
 
 /// Invalid or contradictory flags.
-pub fn contradictions(flags: &Flags) -> Vec<Finding> {
+pub(crate) fn contradictions(flags: &Flags) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut fatal = |problem: String, remedy: &str| {
         findings.push(finding("flags", Severity::Fatal, problem, remedy));

@@ -34,16 +34,16 @@ fn good() -> Facts {
 }
 
 fn found(facts: &Facts, arguments: &[&str]) -> Vec<(&'static str, Severity)> {
-    let findings = check(facts, &flags(arguments));
+    let findings = check(facts.clone(), &flags(arguments));
     assert!(findings.iter().all(|finding| !finding.remedy.is_empty() && !finding.problem.is_empty()));
     findings.iter().map(|finding| (finding.check, finding.severity)).collect()
 }
 
 #[test]
 fn a_healthy_node_and_unknown_facts_yield_no_findings() {
-    assert_eq!(check(&good(), &flags(&[])), []);
+    assert_eq!(check(good(), &flags(&[])), []);
     let unknown = Facts { switch: good().switch, ovn_controller: good().ovn_controller, ..Facts::default() };
-    assert_eq!(check(&unknown, &flags(&[])), []);
+    assert_eq!(check(unknown, &flags(&[])), []);
 }
 
 #[test]
@@ -151,7 +151,8 @@ fn an_earlier_cni_configuration_is_reported() {
     let names = gather::read_configurations(folder.path());
     assert_eq!(names, ["00-old.conf", "01-kube-ovn.conflist", "99-x.json"]);
     let facts = Facts { configurations: names, ..Facts::default() };
-    let reported = |flags: &Flags| check(&facts, flags).into_iter().any(|finding| finding.check == "cni");
+    let reported =
+        |flags: &Flags| check(facts.clone(), flags).into_iter().any(|finding| finding.check == "cni");
     assert!(reported(&Flags::parse_from(["x"])));
     assert!(
         !reported(&Flags::parse_from(["x", "--non-primary-cni-mode"])),

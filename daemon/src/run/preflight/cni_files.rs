@@ -41,7 +41,7 @@ mod tests {
     use clap::Parser;
     use rstest::rstest;
 
-    use super::super::{Facts, findings, gather};
+    use super::super::{Facts, check, gather};
     use super::*;
 
     const MULTUS: (&str, &str) = ("00-multus.conf", r#"{"type": "multus-shim"}"#);
@@ -68,7 +68,7 @@ mod tests {
         let flags =
             Flags { cni_conf_dir: folder.path().into(), cni_conf_name: own, ..Flags::parse_from(["x"]) };
         let facts = Facts { configurations: gather::read_configurations(folder.path()), ..Facts::default() };
-        let found = findings(facts, &flags).into_iter().find(|finding| finding.check == "cni");
+        let found = check(facts, &flags).into_iter().find(|finding| finding.check == "cni");
         assert_eq!(found.is_some(), expected.is_some(), "{found:?}");
         assert!(found.zip(expected).is_none_or(|(found, text)| found.problem.contains(text)));
     }

@@ -38,7 +38,7 @@ const COLUMNS: [(&str, &str); 6] = [
 
 /// Gathers all facts. `tunnel` is the link and its address, `client` provides the API server's clock, and
 /// `configurations` is the CNI configuration directory.
-pub async fn gather(
+pub(crate) async fn gather(
     configurations: &Path,
     ovs: &Ovs,
     host: &HostNet,
@@ -65,7 +65,7 @@ pub async fn gather(
     Facts {
         configurations: read_configurations(configurations),
         switch: (connected && view.is_connected()).then(|| describe(&view)),
-        ovn_controller: crate::node::daemons::ovn_controller_version().await,
+        ovn_controller: crate::node::ovn::daemons::ovn_controller_version().await,
         modules,
         ipv6: Path::new("/proc/net/if_inet6").exists(),
         sysctls,

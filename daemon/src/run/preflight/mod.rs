@@ -7,8 +7,9 @@ mod checks;
 mod cni_files;
 mod gather;
 
-pub use checks::{check, contradictions};
-pub use gather::gather;
+pub(crate) use checks::check;
+pub(crate) use checks::contradictions;
+pub(crate) use gather::gather;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -20,8 +21,8 @@ use tokio::sync::watch;
 
 use crate::base::flags::Flags;
 use crate::kube::{Cluster, EventType, ObjectRef};
-use crate::node::daemons::{Alive, Daemons};
 use crate::node::init::NodeStatus;
+use crate::node::ovn::daemons::{Alive, Daemons};
 use crate::pod::plug::Plugger;
 
 /// How long to wait at startup for the facts to become available.
@@ -38,7 +39,7 @@ const RESOLVED: &str = "PreflightFindingHealed";
 /// How bad a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Severity {
+pub(crate) enum Severity {
     /// Pods work, but a feature is missing or degraded.
     Warning,
     /// No pod of this node can work.
@@ -47,14 +48,14 @@ pub enum Severity {
 
 /// A problem found by a check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Finding {
+pub(crate) struct Finding {
     /// The check: `modules`, `ovs`, `ovn`, `sysctls`, `ipv6`, `mtu`, `clock`, `programs`, `cni`, `flags` or
     /// `permissions`.
     pub check: &'static str,
     /// How bad it is.
-    pub severity: Severity,
+    pub(crate) severity: Severity,
     /// What is wrong.
-    pub problem: String,
+    pub(crate) problem: String,
     /// What to do about it.
     pub remedy: String,
 }
@@ -78,25 +79,25 @@ impl std::fmt::Display for Finding {
 
 /// The facts about a node. Unknown ones are absent and yield no finding.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub struct Facts {
+pub(crate) struct Facts {
     /// OVS, if it answers.
     pub switch: Option<Switch>,
     /// Version of the running ovn-controller.
-    pub ovn_controller: Option<String>,
+    pub(crate) ovn_controller: Option<String>,
     /// Kernel modules that may be needed, by name: loaded, built in or loadable.
-    pub modules: BTreeMap<String, bool>,
+    pub(crate) modules: BTreeMap<String, bool>,
     /// Settings below `/proc/sys`, by path.
-    pub sysctls: BTreeMap<String, String>,
+    pub(crate) sysctls: BTreeMap<String, String>,
     /// The kernel has IPv6.
     pub ipv6: bool,
     /// Programs that are missing from `PATH`.
-    pub missing_programs: Vec<String>,
+    pub(crate) missing_programs: Vec<String>,
     /// The tunnel's link, its MTU and address.
-    pub tunnel: Option<(String, u32, IpAddr)>,
+    pub(crate) tunnel: Option<(String, u32, IpAddr)>,
     /// Seconds by which this node's clock is ahead of the API server's.
-    pub clock_ahead: Option<i64>,
+    pub(crate) clock_ahead: Option<i64>,
     /// The cluster's pods have IPv6 addresses.
-    pub wants_ipv6: bool,
+    pub(crate) wants_ipv6: bool,
     /// Kinds that the API server forbids the daemon to see.
     pub forbidden: Vec<&'static str>,
     /// Names of the network configurations that the runtime reads, in its order.
@@ -105,35 +106,35 @@ pub struct Facts {
 
 /// Facts about OVS.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Switch {
+pub(crate) struct Switch {
     /// `ovs_version`.
     pub version: Option<String>,
     /// Columns that the daemon uses and the database lacks, as `Table.column`.
-    pub lacks: Vec<String>,
+    pub(crate) lacks: Vec<String>,
     /// The userspace datapath is in use.
     pub userspace: bool,
     /// `ovn-encap-type`.
-    pub encap_types: Option<String>,
+    pub(crate) encap_types: Option<String>,
 }
 
 /// The dependencies of the startup checks.
 #[derive(Clone)]
-pub struct Sources {
+pub(crate) struct Sources {
     /// Flags.
-    pub flags: Arc<Flags>,
+    pub(crate) flags: Arc<Flags>,
     /// OVS, the host's network, watched objects, events.
-    pub plugger: Arc<Plugger>,
+    pub(crate) plugger: Arc<Plugger>,
     /// The API server's clock.
-    pub client: kube::Client,
+    pub(crate) client: kube::Client,
     /// The tunnel's link.
-    pub status: watch::Receiver<NodeStatus>,
+    pub(crate) status: watch::Receiver<NodeStatus>,
     /// Programs that may still be starting.
-    pub daemons: watch::Receiver<Daemons>,
+    pub(crate) daemons: watch::Receiver<Daemons>,
 }
 
 /// Runs the checks after startup and reports findings in the log and as Node events. Rechecks while any remain or
 /// when the CNI files change, and reports those that are resolved.
-pub async fn tell(mut sources: Sources) {
+pub(crate) async fn tell(mut sources: Sources) {
     let Sources { flags, plugger, client, status, daemons } = &mut sources;
     // Wait for initialisation, the Subnets and ovn-controller, but only for a while: what blocks them may be the
     // very problem to report.
@@ -163,7 +164,7 @@ pub async fn tell(mut sources: Sources) {
         let mut facts = gather(folder, &plugger.ovs, host, Some(&*client), tunnel, wants_ipv6).await;
         facts.forbidden = plugger.cluster.forbidden();
         let files = facts.configurations.clone();
-        let found = findings(facts, flags);
+        let found = check(facts, flags);
         for finding in found.iter().filter(|finding| !reported.iter().any(|old| old.is_same(finding))) {
             let text = finding.to_string();
             if finding.severity == Severity::Fatal {
@@ -200,18 +201,12 @@ pub async fn tell(mut sources: Sources) {
     }
 }
 
-/// Like [`check`], but also looks into the CNI configurations.
-pub(super) fn findings(mut facts: Facts, flags: &Flags) -> Vec<Finding> {
-    let hidden = cni_files::review(&mut facts.configurations, flags);
-    check(&facts, flags).into_iter().chain(hidden).collect()
-}
-
 fn record(plugger: &Plugger, kind: EventType, reason: &'static str, text: String) {
     plugger.recorder.record(ObjectRef::node(&plugger.node, &plugger.node), kind, reason, text);
 }
 
 /// Whether the join subnet has IPv6, as far as it is known.
-pub fn wants_ipv6(flags: &Flags, cluster: &Cluster) -> bool {
+pub(crate) fn wants_ipv6(flags: &Flags, cluster: &Cluster) -> bool {
     let join = cluster.subnets.object(&flags.node_switch.as_str().into());
     join.is_some_and(|join| join.cidr_block.contains(':'))
 }

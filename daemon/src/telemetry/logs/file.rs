@@ -13,7 +13,7 @@ const DEFAULT_SIZE: u64 = 1800;
 
 /// A log file that rotates when full, keeping one old file as `<name>.1`.
 #[derive(Debug)]
-pub struct LogFile {
+pub(crate) struct LogFile {
     path: PathBuf,
     mode: u32,
     /// Size limit in bytes; 0 is unlimited.
@@ -27,7 +27,7 @@ impl LogFile {
     ///
     /// # Errors
     /// If the file cannot be opened or a flag is invalid.
-    pub fn of(flags: &Flags) -> io::Result<Option<Self>> {
+    pub(crate) fn of(flags: &Flags) -> io::Result<Option<Self>> {
         let klog = &flags.klog;
         let Some(path) = klog.log_file.as_deref().filter(|path| !path.is_empty() && !klog.only_stderr())
         else {
@@ -60,7 +60,7 @@ impl LogFile {
     /// # Errors
     /// If writing or rotation fails. After a failed rotation the line is in the old file, and the next write
     /// retries the rotation.
-    pub fn write(&mut self, line: &[u8]) -> io::Result<()> {
+    pub(crate) fn write(&mut self, line: &[u8]) -> io::Result<()> {
         let length = line.len() as u64;
         let full = self.max_size > 0 && self.written > 0 && self.written + length > self.max_size;
         let rotated = if full { self.rotate() } else { Ok(()) };
@@ -82,7 +82,7 @@ impl LogFile {
     }
 
     /// The path of the file.
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 

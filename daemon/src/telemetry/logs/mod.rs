@@ -7,11 +7,11 @@ mod file;
 
 use std::sync::{Mutex, OnceLock, PoisonError};
 
-use logging::{Filter, FilterHandle, Format};
+use runtime::logging::{Filter, FilterHandle, Format};
 
-pub use file::LogFile;
+pub(crate) use file::LogFile;
 
-use crate::base::flags::{Flags, Options};
+use crate::base::flags::Flags;
 
 struct Switch {
     handle: FilterHandle,
@@ -25,44 +25,39 @@ static SWITCH: OnceLock<Switch> = OnceLock::new();
 /// The filter selected by the environment or the flags.
 fn default_filter(flags: &Flags) -> String {
     let from_environment = std::env::var("WEIR_LOG").or_else(|_| std::env::var("RUST_LOG"));
-    if let Some(text) = from_environment.ok().filter(|text| logging::parse_filter(text).is_ok()) {
+    if let Some(text) = from_environment.ok().filter(|text| runtime::logging::parse_filter(text).is_ok()) {
         return text;
     }
-    runtime::logs::verbosity_filter("daemon", flags.klog.verbosity.into())
+    runtime::klog::verbosity_filter("daemon", flags.klog.verbosity.into())
 }
 
 /// Starts logging. Call it once per process.
 pub fn start(flags: &Flags) {
-    start_with(flags, &Options::default());
-}
-
-/// Like [`start`], with `--log-filter` and `--log-format`.
-pub fn start_with(flags: &Flags, options: &Options) {
     let file = LogFile::of(flags);
     let problem = file.as_ref().err().map(ToString::to_string);
     // Fall back to stderr if there is no usable file.
     let stderr = flags.klog.to_stderr() || !matches!(file, Ok(Some(_)));
     crate::telemetry::metrics::write_logs_to(file.ok().flatten(), stderr);
-    install(flags, options);
+    install(flags);
     if let Some(error) = problem {
         tracing::warn!(error, "failed to open the log file; logging to stderr");
     }
 }
 
-fn install(flags: &Flags, options: &Options) {
-    let default = options.log_filter.clone().unwrap_or_else(|| default_filter(flags));
-    let filter = logging::parse_filter(&default).unwrap_or_else(|_| Filter::new("info"));
-    let json = options.log_format.clone().or_else(|| std::env::var("WEIR_LOG_FORMAT").ok()).as_deref()
-        == Some("json");
+fn install(flags: &Flags) {
+    let default = flags.log_filter.clone().unwrap_or_else(|| default_filter(flags));
+    let filter = runtime::logging::parse_filter(&default).unwrap_or_else(|_| Filter::new("info"));
+    let json =
+        flags.log_format.clone().or_else(|| std::env::var("WEIR_LOG_FORMAT").ok()).as_deref() == Some("json");
     let format = if json { Format::JsonWithSpan } else { Format::Text };
     // Only the first call has an effect.
-    if let Ok(handle) = logging::start(format, filter, crate::telemetry::metrics::CountingWriter) {
+    if let Ok(handle) = runtime::logging::start(format, filter, crate::telemetry::metrics::CountingWriter) {
         let _ = SWITCH.set(Switch { handle, current: Mutex::new(default.clone()), default });
     }
 }
 
 /// The current filter; empty before [`start`].
-pub fn filter() -> String {
+pub(crate) fn filter() -> String {
     let current =
         SWITCH.get().map(|switch| switch.current.lock().unwrap_or_else(PoisonError::into_inner).clone());
     current.unwrap_or_default()
@@ -73,10 +68,10 @@ pub fn filter() -> String {
 ///
 /// # Errors
 /// If the filter is invalid. The current one is kept.
-pub fn set_filter(text: &str) -> Result<String, String> {
+pub(crate) fn set_filter(text: &str) -> Result<String, String> {
     let Some(switch) = SWITCH.get() else { return Err("logging has not been started".into()) };
     let text = if text.is_empty() { switch.default.as_str() } else { text };
-    let filter = logging::parse_filter(text)
+    let filter = runtime::logging::parse_filter(text)
         .map_err(|error| format!("invalid filter {text:?} ({error}); example: info,daemon=debug"))?;
     switch.handle.reload(filter).map_err(|error| error.to_string())?;
     text.clone_into(&mut switch.current.lock().unwrap_or_else(PoisonError::into_inner));

@@ -6,7 +6,7 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
-use runtime::logs::LineWriter;
+use runtime::klog::LineWriter;
 use tracing::Level;
 use tracing_subscriber::fmt::MakeWriter;
 
@@ -55,14 +55,14 @@ impl Target {
 static TARGET: OnceLock<Target> = OnceLock::new();
 
 /// Sends log lines to `file`, and to stderr if `stderr` is set. Errors always go to stderr.
-pub fn write_logs_to(file: Option<LogFile>, stderr: bool) {
+pub(crate) fn write_logs_to(file: Option<LogFile>, stderr: bool) {
     // Only the first call has an effect.
     let _ = TARGET.set(Target::new(file, stderr));
 }
 
 /// A `MakeWriter` that counts lines and writes them to the log destination.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct CountingWriter;
+pub(crate) struct CountingWriter;
 
 impl<'a> MakeWriter<'a> for CountingWriter {
     type Writer = LineWriter;
@@ -90,7 +90,7 @@ pub(super) struct Lines;
 
 impl Collector for Lines {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        runtime::logs::encode(&mut encoder)
+        runtime::klog::encode(&mut encoder)
     }
 }
 

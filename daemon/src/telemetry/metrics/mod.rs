@@ -16,7 +16,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
-pub use logs::{CountingWriter, write_logs_to};
+pub(crate) use logs::{CountingWriter, write_logs_to};
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct OperationLabels {
@@ -68,15 +68,15 @@ struct NodeLabels {
 
 /// The labels of one subnet gateway counter.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Counted {
+pub(crate) struct Counted {
     /// Subnet.
-    pub subnet: String,
+    pub(crate) subnet: String,
     /// Its prefix.
-    pub cidr: String,
+    pub(crate) cidr: String,
     /// `egress` or `ingress`, as the subnet's pods see it.
-    pub direction: &'static str,
+    pub(crate) direction: &'static str,
     /// `IPv4` or `IPv6`.
-    pub protocol: &'static str,
+    pub(crate) protocol: &'static str,
 }
 
 /// Values of the `mechanism` label of `weir_limited_interfaces`.
@@ -197,20 +197,20 @@ impl Metrics {
         }
     }
 
-    pub(crate) fn with_certificates(mut self, certificates: secure::Expiry) -> Self {
+    pub(crate) fn with_certificates(mut self, certificates: runtime::serve::Expiry) -> Self {
         self.registry.register_collector(Box::new(certificates));
         self
     }
 
     /// Records a transaction on the local OVS database.
-    pub fn ovs_request(&self, success: bool, took: Duration) {
+    pub(crate) fn ovs_request(&self, success: bool, took: Duration) {
         let code = if success { "0" } else { "1" };
         let labels = OvsLabels { db: "ovsdb", method: "transact", code };
         self.ovs_latency.get_or_create(&labels).observe(took.as_secs_f64() * 1000.0);
     }
 
     /// Records a CNI request.
-    pub fn operation(&self, path: &str, status: u16, took: Duration) {
+    pub(crate) fn operation(&self, path: &str, status: u16, took: Duration) {
         let labels = OperationLabels {
             node_name: self.node.clone(),
             method: path.to_owned(),
@@ -220,23 +220,27 @@ impl Metrics {
     }
 
     /// Records how long an ADD waited for the pod's annotations.
-    pub fn waited_for_annotations(&self, took: Duration, default_route: bool) {
+    pub(crate) fn waited_for_annotations(&self, took: Duration, default_route: bool) {
         let counter = if default_route { &self.wait_route } else { &self.wait_address };
         counter.inc_by(took.as_secs_f64());
     }
 
     /// Records how long an ADD waited for its gateways.
-    pub fn waited_for_gateway(&self, took: Duration) {
+    pub(crate) fn waited_for_gateway(&self, took: Duration) {
         self.wait_connectivity.inc_by(took.as_secs_f64());
     }
 
     /// Counts removed orphaned interfaces.
-    pub fn lost_interfaces(&self, count: u64) {
+    pub(crate) fn lost_interfaces(&self, count: u64) {
         self.lost.inc_by(count);
     }
 
     /// Sets the packet and byte totals per subnet and removes the series in `gone`.
-    pub fn subnet_gateways(&self, sums: &std::collections::BTreeMap<Counted, (u64, u64)>, gone: &[Counted]) {
+    pub(crate) fn subnet_gateways(
+        &self,
+        sums: &std::collections::BTreeMap<Counted, (u64, u64)>,
+        gone: &[Counted],
+    ) {
         let labels = |counted: &Counted| GatewayLabels {
             hostname: self.node.clone(),
             subnet_name: counted.subnet.clone(),
@@ -256,7 +260,7 @@ impl Metrics {
     }
 
     /// Records an API server request; `code` is `<error>` if there was no response.
-    pub fn rest_request(&self, verb: &str, url: &str, host: &str, code: &str, took: Duration) {
+    pub(crate) fn rest_request(&self, verb: &str, url: &str, host: &str, code: &str, took: Duration) {
         let labels = RestLabels { verb: verb.to_owned(), url: url.to_owned() };
         self.rest_latency.get_or_create(&labels).observe(took.as_secs_f64());
         let labels = RestCodeLabels { code: code.to_owned(), method: verb.to_owned(), host: host.to_owned() };
@@ -264,7 +268,10 @@ impl Metrics {
     }
 
     /// How many ports each mechanism limits, by direction.
-    pub fn limited_interfaces(&self, counts: &std::collections::BTreeMap<(&'static str, &'static str), i64>) {
+    pub(crate) fn limited_interfaces(
+        &self,
+        counts: &std::collections::BTreeMap<(&'static str, &'static str), i64>,
+    ) {
         for direction in ["egress", "ingress"] {
             for mechanism in QOS_MECHANISMS {
                 let count = counts.get(&(direction, mechanism)).copied().unwrap_or_default();
@@ -274,7 +281,7 @@ impl Metrics {
     }
 
     /// Counts changes to the host's routes and firewall.
-    pub fn host_changes(&self, count: u64) {
+    pub(crate) fn host_changes(&self, count: u64) {
         self.host_changes.inc_by(count);
     }
 

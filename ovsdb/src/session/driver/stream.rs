@@ -59,7 +59,6 @@ pub(super) fn take_messages(framer: &mut Framer, protocol: &mut Protocol<'_>) ->
 pub(super) struct Shown {
     synced: bool,
     resyncs: Option<u64>,
-    locks: u64,
 }
 
 impl Shown {
@@ -69,17 +68,15 @@ impl Shown {
         endpoint: &Endpoint,
         state: &watch::Sender<SessionState>,
     ) {
-        let (synced, resyncs, locks) =
-            (protocol.is_synced(), Some(protocol.resyncs()), protocol.locks().version());
-        if synced == self.synced && resyncs == self.resyncs && locks == self.locks {
+        let (synced, resyncs) = (protocol.is_synced(), Some(protocol.resyncs()));
+        if synced == self.synced && resyncs == self.resyncs {
             return;
         }
-        *self = Self { synced, resyncs, locks };
+        *self = Self { synced, resyncs };
         let first = synced && state.borrow().endpoint.is_none();
         state.send_modify(|s| {
             s.synced = synced;
             s.resyncs = protocol.resyncs();
-            s.locks = protocol.locks().held();
             (s.loads, s.resumes) = protocol.loads();
             if synced {
                 s.endpoint = Some(endpoint.clone());

@@ -44,16 +44,13 @@ impl Protocol<'_> {
                 let (id,): (serde_json::Value,) = serde_json::from_str(text).map_err(unreadable)?;
                 if id == self.monitor_id(self.monitor) && self.phase != Phase::Greeting {
                     self.events.push(Event::Resync { reason: "the server ended the monitor".into() });
-                    self.abandon_switch();
                     self.phase = Phase::Greeting;
                     self.schema = None;
-                    let monitor = self.next_monitor();
-                    self.set_monitor(monitor);
+                    self.next_monitor();
                     self.call(now, Pending::GetSchema, "get_schema", json!([self.options.database]));
                 }
                 Ok(())
             }
-            "locked" | "stolen" => self.lock_notified(method, text),
             // Nothing else was asked for.
             _ => Ok(()),
         }
@@ -108,14 +105,13 @@ impl Protocol<'_> {
             return Err(reason);
         }
         self.cancel_monitor(now, self.monitor);
-        self.abandon_switch();
         let Some(schema) = self.schema.clone() else { return Err(reason) };
-        let empty = self.options.replica(schema, &self.content.wanted.tables);
+        let empty = self.options.replica(schema);
         self.load(now, empty);
         Ok(())
     }
 
-    pub(super) fn cancel_monitor(&mut self, now: Instant, monitor: u64) {
+    fn cancel_monitor(&mut self, now: Instant, monitor: u64) {
         self.call(now, Pending::Ignored, "monitor_cancel", json!([self.monitor_id(monitor)]));
     }
 }

@@ -32,7 +32,7 @@ impl Protocol<'_> {
         if !self.probing {
             return Some(self.last_activity + interval / 2);
         }
-        if self.phase == Phase::Loading || self.switch.is_some() {
+        if self.phase == Phase::Loading {
             return None;
         }
         Some(self.last_activity + self.silence_allowed())

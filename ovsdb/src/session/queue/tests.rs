@@ -113,38 +113,6 @@ async fn the_end_comes_after_what_waits() {
     assert!(consumer.next().await.is_none());
 }
 
-#[tokio::test]
-async fn asking_for_more_acknowledges_what_was_taken() {
-    let (mut source, mut consumer) = queue(100);
-    source.update("a");
-    let first = source.1.newest();
-    source.update("b");
-    let second = source.1.newest();
-    assert!(Position::default() < first && first < second);
-    let seen = source.1.acknowledged();
-    consumer.next().await.unwrap();
-    assert_eq!((consumer.position(), seen.position()), (first, Position::default()));
-    consumer.next().await.unwrap();
-    assert_eq!((consumer.position(), seen.position()), (second, first));
-    seen.reached(first).await.unwrap();
-    let mut waiting = Box::pin(seen.reached(second));
-    assert!(futures::poll!(waiting.as_mut()).is_pending());
-    assert!(consumer.try_next().is_none());
-    waiting.await.unwrap();
-    drop(consumer);
-    assert!(seen.reached(second.next()).await.is_err());
-}
-
-#[test]
-fn a_collapsed_content_has_the_position_of_its_newest() {
-    let (mut source, mut consumer) = queue(2);
-    (0..5).for_each(|i| source.update(&format!("a{i}")));
-    let newest = source.1.newest();
-    assert_eq!(drain(&mut consumer), "S R5(5)");
-    assert_eq!(consumer.position(), newest);
-    assert_eq!(source.1.acknowledged().position(), newest);
-}
-
 #[test]
 fn replies_keep_their_place_until_they_are_taken() {
     let (source, mut consumer) = queue(2);

@@ -27,7 +27,6 @@ const AFTER: Duration = Duration::from_secs(120);
 
 /// The size of the cluster.
 #[derive(Clone, Copy, Debug, clap::Args)]
-#[non_exhaustive]
 pub struct Size {
     /// The pods
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u16).range(2000..=30_000))]

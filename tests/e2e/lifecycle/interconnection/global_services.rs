@@ -178,7 +178,7 @@ impl Shop<'_> {
             )?;
         }
 
-        let address = example::ready_pod(&self.west.lab, SHOP, "db-0")?.addresses[0];
+        let address = example::ready_pod(&self.west.lab, SHOP, "db")?.addresses[0];
         eventually("a reverse lookup", || {
             let script = format!("nslookup {address} | grep db-0.db-clusterset.shop.svc.cluster.local");
             self.client.source().shell(&self.east.lab, &script)

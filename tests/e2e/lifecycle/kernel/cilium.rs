@@ -10,7 +10,7 @@ use e2e::workload::Namespace;
 use lab::cache::Cache;
 use lab::images::Binaries;
 use lab::install::Options;
-use lab::kernel::{self, Datapath};
+use lab::kernel::{self, Nodes};
 use lab::kube_proxy::{self, Mode};
 use lab::plan::Family;
 use lab::progress::step;
@@ -28,7 +28,7 @@ fn create(name: &str) -> Result<Lab> {
     let archive = cilium::archive(&Cache::open()?)?;
     kernel::add_images(&demo::control_plane(name, Family::Ipv4, None)?, &[archive])?;
     let options = Options { set: VALUES.map(String::from).into(), ..Options::default() };
-    let lab = demo::prepare_on(Datapath::Kernel, name, 2, Family::Ipv4, Binaries::Build, &options)?;
+    let lab = demo::prepare_on(Nodes::Guests, name, 2, Family::Ipv4, Binaries::Build, &options)?;
     // Its probes would keep the guests busy.
     api::kubectl(&lab, ["-n", SYSTEM, "scale", "deployment/coredns", "--replicas=0"])?;
     kube_proxy::set(&lab, Mode::None)?;

@@ -190,7 +190,7 @@ impl<'a> Stage<'a> {
     }
 
     fn ipvs(&self) -> Result<()> {
-        kube_proxy::use_ipvs(&self.cluster.lab)?;
+        kube_proxy::set(&self.cluster.lab, Mode::Ipvs)?;
         for node in self.cluster.nodes()? {
             eventually("IPVS", || self.cluster.sh(&node, &format!("ipvsadm -Ln | grep :{HTTP_NODE_PORT}")))?;
         }

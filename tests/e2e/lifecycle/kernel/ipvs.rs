@@ -18,7 +18,7 @@ use lab::checks::example;
 use lab::checks::probe::{self, Source};
 use lab::images::Binaries;
 use lab::install::Options;
-use lab::kernel::Datapath;
+use lab::kernel::Nodes;
 use lab::plan::{Family, Net};
 use lab::progress::{say, step};
 use lab::{demo, kube_proxy};
@@ -154,7 +154,7 @@ fn without_open_vswitch(stage: &Exposed<'_>) -> Result<()> {
 fn run(cluster: &Cluster) -> Result<()> {
     type Check = fn(&Exposed<'_>) -> Result<()>;
     lab::policy_crds::install(&cluster.lab)?;
-    kube_proxy::use_ipvs(&cluster.lab)?;
+    kube_proxy::set(&cluster.lab, kube_proxy::Mode::Ipvs)?;
     for node in cluster.nodes()? {
         eventually("IPVS", || cluster.sh(&node, "ipvsadm -Ln | grep :443"))?;
     }
@@ -190,7 +190,7 @@ fn services_firewalls_and_policies_work() -> Result<()> {
     let options = Options { set: vec!["flows.enabled=true".into()], ..Options::default() };
     with_lab(
         LAB,
-        |name| demo::prepare_on(Datapath::Kernel, name, 2, Family::Dual, Binaries::Build, &options),
+        |name| demo::prepare_on(Nodes::Guests, name, 2, Family::Dual, Binaries::Build, &options),
         run,
     )
 }

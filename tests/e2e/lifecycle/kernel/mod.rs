@@ -20,7 +20,7 @@ use e2e::cluster::Cluster;
 use lab::checks::probe::PodView;
 use lab::images::Binaries;
 use lab::install::Options;
-use lab::kernel::Datapath;
+use lab::kernel::Nodes;
 use lab::plan::Family;
 use lab::state::Lab;
 use lab::{demo, node};
@@ -29,7 +29,7 @@ use lab::{demo, node};
 const LAB: &str = "kernel";
 
 fn create(name: &str) -> Result<Lab> {
-    demo::prepare_on(Datapath::Kernel, name, 2, Family::Dual, Binaries::Build, &Options::default())
+    demo::prepare_on(Nodes::Guests, name, 2, Family::Dual, Binaries::Build, &Options::default())
 }
 
 /// Runs a script with the node's programs in a pod's network namespace.

@@ -20,7 +20,6 @@ use lab::plan::Family;
 use lab::progress::{say, step};
 use lab::state::Lab;
 use lab::{api, demo, kubevirt, secondary, workspace_folder};
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use self::echo::Echo;
@@ -43,8 +42,7 @@ fn create(name: &str) -> Result<Lab> {
 /// The objects of the example, with the lab's guest in place of the public disk image.
 fn example() -> Result<[Value; 3]> {
     let text = std::fs::read_to_string(workspace_folder().join("examples/virtual-machine.yaml"))?;
-    let objects = serde_yaml_ng::Deserializer::from_str(&text).map(Value::deserialize);
-    let mut objects: [Value; 3] = objects.collect::<Result<Vec<_>, _>>()?.try_into().unwrap();
+    let mut objects: [Value; 3] = serde_saphyr::from_multiple::<Value>(&text)?.try_into().unwrap();
     let container =
         json!({"image": kubevirt::GUEST_IMAGE, "kernelPath": "/boot/vmlinuz", "initrdPath": "/boot/initrd"});
     let boot = json!({"container": container, "kernelArgs": "console=ttyS0 quiet mitigations=off cryptomgr.notests"});

@@ -124,7 +124,7 @@ fn create_certificates(cluster: &Cluster, scratch: &Path) -> Result<()> {
 /// a `bfdPort`.
 fn definitions() -> Result<Vec<Value>> {
     let definition = |(_, yaml): (_, String)| {
-        let mut definition: Value = serde_yaml_ng::from_str(&yaml)?;
+        let mut definition: Value = serde_saphyr::from_str(&yaml)?;
         let status = "/spec/versions/0/schema/openAPIV3Schema/properties/status/properties";
         if let Some(Value::Object(fields)) = definition.pointer_mut(status) {
             fields.remove("acceptedSpec");
@@ -149,7 +149,7 @@ fn objects(shape: Shape, platform: &Value, members: &[String]) -> Result<Vec<Val
         .replace("@MEMBERS@", &members.join(","))
         .replace("@REPLICAS@", &members.len().to_string())
         .replace("@SSL@", &shape.tls.to_string());
-    let mut objects: Vec<Value> = serde_yaml_ng::from_str(&yaml)?;
+    let mut objects: Vec<Value> = serde_saphyr::from_str(&yaml)?;
     for object in &mut objects {
         if !["Cluster", "Validating"].iter().any(|prefix| text(object, "/kind").starts_with(prefix)) {
             object["metadata"]["namespace"] = SYSTEM.into();
@@ -211,7 +211,7 @@ fn write_chart(chart: &Path, installer: Installer, definitions: &[Value], object
     for (file, objects) in
         [(format!("{folder}/crds.yaml"), definitions), ("templates/all.yaml".into(), objects)]
     {
-        let documents: Vec<_> = objects.iter().map(serde_yaml_ng::to_string).collect::<Result<_, _>>()?;
+        let documents: Vec<_> = objects.iter().map(serde_saphyr::to_string).collect::<Result<_, _>>()?;
         fs::create_dir_all(chart.join(&file).parent().context("no folder")?)?;
         fs::write(chart.join(file), documents.join("---\n"))?;
     }

@@ -16,7 +16,7 @@ use crate::migrate::stand_in::{self, Installer, Shape};
 const FOLDER: &str = "migration";
 
 fn install_stand_ins(cluster: &Cluster, platform: &str) -> Result<()> {
-    let fixtures: Value = serde_yaml_ng::from_str(include_str!("fixtures.yaml"))?;
+    let fixtures: Value = serde_saphyr::from_str(include_str!("fixtures.yaml"))?;
     let folder = cluster.lab.path(FOLDER);
     std::fs::create_dir_all(&folder)?;
     let shape = Shape { installer: Installer::Script, members: 1, tls: false };

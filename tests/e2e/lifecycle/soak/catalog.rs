@@ -69,11 +69,8 @@ pub(super) fn read(plan: &Plan) -> Result<Vec<Feature>> {
         .replace("@FREE_IPV6@", &plan.v6(Net::Management, FREE_HOST).to_string())
         .replace("@EGRESS_IPV4@", &plan.v4(Net::Management, EGRESS_HOST).to_string())
         .replace("@EGRESS_IPV6@", &plan.v6(Net::Management, EGRESS_HOST).to_string());
-    let mut yaml: serde_yaml_ng::Value = serde_yaml_ng::from_str(&text)?;
-    // One pass leaves the merge keys of the mappings that it merged.
-    yaml.apply_merge()?;
-    yaml.apply_merge()?;
-    let mut features: Vec<Feature> = serde_json::from_value(serde_json::to_value(&yaml["features"])?)?;
+    let mut yaml: serde_json::Value = serde_saphyr::from_str(&text)?;
+    let mut features: Vec<Feature> = serde_json::from_value(yaml["features"].take())?;
     features.iter_mut().flat_map(|feature| &mut feature.objects).for_each(complete);
     ensure_every_kind(&features)?;
     Ok(features)

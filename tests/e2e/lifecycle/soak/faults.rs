@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use e2e::cluster::{Cluster, SYSTEM};
 use e2e::databases::ko;
-use e2e::loss::while_cut;
+use e2e::loss::{while_cut, while_tunnels_cut};
 use lab::plan::Net;
 use lab::state::Node;
 use lab::{control, images, install, node};
@@ -69,7 +69,7 @@ impl Fault {
                 node::start(lab, on).and(outcome)
             }
             Self::CutOff => while_cut(cluster, on, &Net::ALL, || lasting(55, during())),
-            Self::CutTunnels => while_cut(cluster, on, &[Net::Underlay], || lasting(10, during())),
+            Self::CutTunnels => while_tunnels_cut(cluster, on, || lasting(10, during())),
             Self::RestartApiServer => {
                 control::restart_api_server(lab, &[])?;
                 during()

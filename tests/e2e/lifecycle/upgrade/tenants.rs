@@ -46,6 +46,8 @@ fn start_tenant(cluster: &Cluster, number: usize) -> Result<PodView> {
 
     let mut pod = servers::server(&namespace, "app", node, &in_subnet(&subnet));
     pod["spec"]["containers"][0]["livenessProbe"] = json!({"httpGet": {"port": PORT}, "periodSeconds": 1});
+    // The nodes share few CPUs, and a BestEffort pod gets none of them while Weir's pods start.
+    pod["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "200m"}});
     namespace.apply(&[pod])?;
     namespace.wait_ready(1, PATIENCE)?;
     Ok(views(&namespace)?.remove(0))

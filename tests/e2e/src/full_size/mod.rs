@@ -135,7 +135,8 @@ impl Ends<'_> {
             networks::forget_path_mtus(self.cluster)?;
 
             // The manual has this limit of the userspace datapath.
-            let loses_icmpv6 = mode == NARROW && !lab::kernel::is_used(&self.cluster.lab);
+            let loses_icmpv6 =
+                mode == NARROW && self.cluster.lab.datapath() == lab::datapath::Datapath::Userspace;
             for ip in addresses.into_iter().filter(|ip| ip.is_ipv4() || !loses_icmpv6) {
                 let outcome = exchange(&client, SocketAddr::new(ip, port), &server);
                 let line = format!("{mode}: {name}, {ip}");

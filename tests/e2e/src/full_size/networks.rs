@@ -246,7 +246,7 @@ fn overlays(cluster: &Cluster, made: &mut Made<'_>) -> Result<()> {
     made.vpc(PEER_VPC, json!({ "vpcPeerings": peering(VPC, 2), "staticRoutes": peer_routes }))?;
 
     let mut routed = json!({ "natOutgoing": true });
-    if !lab::kernel::is_used(&cluster.lab) {
+    if cluster.lab.datapath() == lab::datapath::Datapath::Userspace {
         // The manual asks for this on the userspace datapath.
         let clients = lab::outside::addresses(&cluster.lab);
         let rules =

@@ -32,7 +32,6 @@ const PEER: &str = "peer";
 
 /// What one rule can close.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Path {
     /// The kind of that rule.
     pub kind: Kind,

@@ -9,8 +9,6 @@ const LINKED_VPC: &str = "open-connections";
 
 /// A kind of rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs)]
-#[non_exhaustive]
 pub enum Kind {
     NetworkPolicy,
     AdminPolicy,

@@ -140,6 +140,10 @@ fn a_service_gets_no_address_of_another_host(cluster: &Cluster) -> Result<()> {
         })?;
     ensure!(captured.windows(4).any(|bytes| bytes == pinned.octets()), "no gratuitous ARP reply was sent");
 
+    // Otherwise the tunnel addresses are the nodes' own.
+    if cluster.lab.tunnel_net() != Net::Underlay {
+        return Ok(());
+    }
     let tunnel = |host| plan.v4(Net::Underlay, host);
     let subnet = json!({"provider": "tunnels.kube-system", "cidrBlock": format!("{}/29", tunnel(8))});
     let _subnet = Manifest::apply(cluster, &object("Subnet", "tunnels", subnet).to_string())?;

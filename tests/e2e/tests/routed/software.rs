@@ -130,7 +130,7 @@ fn chart(cluster: &Cluster, folder: &Path) -> Result<()> {
     for object in objects {
         fs::write(
             folder.join(format!("templates/{}.yaml", api::text(&object, "/kind"))),
-            serde_yaml_ng::to_string(&object)?,
+            serde_saphyr::to_string(&object)?,
         )?;
     }
 

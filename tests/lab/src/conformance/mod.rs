@@ -35,7 +35,7 @@ const SKIP: &[&str] = &[
 ];
 
 /// The spec that `services` leaves out. Where affinity has no timeout it takes over 20 minutes to fail, so
-/// `scripts/e2e.sh` runs it as the suite `affinity`.
+/// `tests/tools/e2e.sh` runs it as the suite `affinity`.
 const AFFINITY_TIMEOUT: &str = "session affinity timeout work for service with type clusterIP";
 
 /// A selection of specs.

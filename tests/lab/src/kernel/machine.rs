@@ -29,11 +29,10 @@ pub(super) fn create(lab: &Lab, node: &Node) -> Result<()> {
     fs::write(etc.join("node-ip"), read_json::<node_init::Config>(&dir.join("init-config.json"))?.node_ip)?;
     fs::write(etc.join("network"), netns::add_guest(plan, node)?.join("\n") + "\n")?;
     fs::copy(disk::file(lab, "id.pub"), etc.join("ssh.pub"))?;
-    // The last table is that of the runtime's options.
     let containerd = fs::read_to_string(etc.join("containerd.toml"))?;
     fs::write(
         etc.join("containerd.toml"),
-        containerd.replace("SystemdCgroup", "BinaryName = \"crun\"\n        SystemdCgroup"),
+        containerd.replace(r#"BinaryName = "runc""#, r#"BinaryName = "crun""#),
     )?;
     let mut kubelet: Value = read_json(&etc.join("kubelet.json"))?;
     // Less periodic work, and more patience.
@@ -75,8 +74,7 @@ pub(crate) fn boot(lab: &Lab, node: &Node) -> Result<()> {
         ]);
     }
     for net in Net::ALL {
-        let (port, number) = (netns::port(&node.member(), net), net.number());
-        let mac = format!("52:54:00:{:02x}:{number:02x}:{:02x}", plan.index, node.number);
+        let (port, mac) = (netns::port(&node.member(), net), netns::mac(plan, net, node.host()));
         // The VLANs' userspace switch would forward unfinished checksums.
         let offload = if net == Net::Physical { ",csum=off" } else { "" };
         qemu.args(["-netdev", &format!("tap,id={port},ifname={port},script=no,downscript=no")]);

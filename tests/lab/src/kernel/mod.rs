@@ -1,4 +1,4 @@
-//! Labs on the kernel datapath, whose nodes are QEMU guests with Debian's kernel.
+//! Labs whose nodes are QEMU guests with Debian's kernel.
 //!
 //! The guests' CPUs are emulated. So the databases and the controller run on an ordinary node, [`CENTRAL`], which
 //! has no Open vSwitch and is not among [`Lab::nodes`], and every time limit of the lab grows.
@@ -29,17 +29,14 @@ const FURTHER_IMAGES: &str = "run/guest-images.json";
 /// How much longer everything may take.
 const SLOWNESS: u32 = 8;
 
-/// The OVS datapath of a lab's nodes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-#[non_exhaustive]
-pub enum Datapath {
-    /// On nodes that share the machine's kernel.
+/// What a lab's nodes are.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Nodes {
+    /// They share the running kernel.
     #[default]
-    #[value(alias = "netdev")]
-    Userspace,
-    /// On nodes with a kernel of their own.
-    #[value(alias = "system")]
-    Kernel,
+    Namespaces,
+    /// Each has a kernel of its own.
+    Guests,
 }
 
 /// Whether the lab's nodes are guests.
@@ -77,11 +74,7 @@ pub(crate) fn adapt_limits(lab: &Lab) {
 pub(crate) fn up(lab: &Lab, guests: u8) -> Result<()> {
     let _lock = lock(&lab.plan.name)?;
     if !is_used(lab) {
-        ensure!(
-            lab.nodes()?.is_empty(),
-            "lab {} has the userspace datapath: take it down first",
-            lab.plan.name
-        );
+        ensure!(lab.nodes()?.is_empty(), "lab {} has ordinary nodes: take it down first", lab.plan.name);
         ensure!(cfg!(target_arch = "x86_64"), "guest nodes require an x86-64 machine");
         fs::write(lab.path(MARKER), "")?;
         control::stop_component(lab, "kube-controller-manager")?;
@@ -121,11 +114,8 @@ fn add_central(lab: &Lab) -> Result<()> {
     Ok(fs::rename(dir.join("node.json"), dir.join("central.json"))?)
 }
 
-/// Returns the chart's datapath and tunnel interface to their defaults, and keeps the DaemonSets off [`CENTRAL`].
+/// Keeps the DaemonSets off [`CENTRAL`].
 pub(crate) fn adapt_values(values: &mut Value) {
-    if let Some(networking) = values["networking"].as_object_mut() {
-        networking.retain(|key, _| key.ends_with("CIDR"));
-    }
     for workload in ["ovs", "agent"] {
         values[workload]["tolerations"] =
             json!([{"key": "node.kubernetes.io/not-ready", "operator": "Exists"}]);

@@ -14,10 +14,10 @@ use crate::model::compiled::{Column, Facts, RowKey, Table};
 use crate::model::cost::{ADDRESSES_PER_ACL, PORTS_PER_ACL};
 use crate::model::watched::Protocol;
 
-pub(super) const FAMILIES: [Family; 2] = [Family::V4, Family::V6];
+pub(in crate::compile) const FAMILIES: [Family; 2] = [Family::V4, Family::V6];
 
 /// The match field of a family.
-pub(super) fn ip(family: Family) -> &'static str {
+pub(in crate::compile) fn ip(family: Family) -> &'static str {
     match family {
         Family::V4 => "ip4",
         Family::V6 => "ip6",
@@ -25,14 +25,14 @@ pub(super) fn ip(family: Family) -> &'static str {
 }
 
 /// Adds a pair of address sets that other units fill.
-pub(super) fn address_sets(name: &str, facts: &mut Facts) {
+pub(in crate::compile) fn address_sets(name: &str, facts: &mut Facts) {
     for family in FAMILIES {
         rows::root(Table::AddressSet, &rows::address_set(name, family).key).ids(&[]).add(facts);
     }
 }
 
 /// An ACL of a logical switch or port group.
-pub(super) fn row(
+pub(in crate::compile) fn row(
     parent: &RowKey,
     direction: &str,
     (tier, priority): (i64, i64),
@@ -51,23 +51,29 @@ pub(super) fn row(
 
 /// The direction of traffic as a pod sees it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Direction {
+pub(in crate::compile) enum Direction {
     Ingress,
     Egress,
 }
 
 impl Direction {
-    pub(super) fn name(self) -> &'static str {
+    pub(in crate::compile) fn name(self) -> &'static str {
         if self == Self::Ingress { "ingress" } else { "egress" }
     }
 
     /// The value of an ACL's `direction` column.
-    pub(super) fn column(self) -> &'static str {
+    pub(in crate::compile) fn column(self) -> &'static str {
         if self == Self::Ingress { "to-lport" } else { "from-lport" }
     }
 
     /// An ACL for this direction. Egress ACLs apply after load balancing, so they see backends, not VIPs.
-    pub(super) fn acl(self, parent: &RowKey, rank: (i64, i64), matching: &str, action: &str) -> RowBuilder {
+    pub(in crate::compile) fn acl(
+        self,
+        parent: &RowKey,
+        rank: (i64, i64),
+        matching: &str,
+        action: &str,
+    ) -> RowBuilder {
         match self {
             Self::Ingress => row(parent, "to-lport", rank, matching, action),
             Self::Egress => row(parent, "from-lport", rank, matching, action)
@@ -76,14 +82,14 @@ impl Direction {
     }
 
     /// Restricts a match to the ports of a port group.
-    pub(super) fn of_group(self, group: &RowKey, matching: &str) -> String {
+    pub(in crate::compile) fn of_group(self, group: &RowKey, matching: &str) -> String {
         let port = if self == Self::Ingress { "outport" } else { "inport" };
         format!("{port} == @{} && {matching}", group.key)
     }
 }
 
 /// `{a, b}` for the CIDRs of one family; `None` if there are none.
-pub(super) fn set_of(nets: &[IpNet], family: Family) -> Option<String> {
+pub(in crate::compile) fn set_of(nets: &[IpNet], family: Family) -> Option<String> {
     let nets: Vec<String> =
         nets.iter().filter(|net| Family::of(&net.addr()) == family).map(ToString::to_string).collect();
     (!nets.is_empty()).then(|| format!("{{{}}}", nets.join(", ")))
@@ -91,9 +97,9 @@ pub(super) fn set_of(nets: &[IpNet], family: Family) -> Option<String> {
 
 /// A union of address sets, by their common names, and CIDRs.
 #[derive(Clone, Default)]
-pub(super) struct Addresses {
-    pub(super) sets: BTreeSet<String>,
-    pub(super) cidrs: BTreeSet<IpNet>,
+pub(in crate::compile) struct Addresses {
+    pub(in crate::compile) sets: BTreeSet<String>,
+    pub(in crate::compile) cidrs: BTreeSet<IpNet>,
 }
 
 impl Addresses {
@@ -112,21 +118,21 @@ impl Addresses {
 }
 
 /// Every port of a protocol.
-pub(super) const ALL_PORTS: RangeInclusive<u16> = 0..=u16::MAX;
+pub(in crate::compile) const ALL_PORTS: RangeInclusive<u16> = 0..=u16::MAX;
 
 /// IP traffic whose source is in all `sources`, whose destination is in all `destinations`,
 /// and that goes to one of the `ports`, if any are listed.
 #[derive(Clone, Default)]
-pub(super) struct Rule {
-    pub(super) sources: Vec<Addresses>,
-    pub(super) destinations: Vec<Addresses>,
-    pub(super) ports: BTreeMap<Protocol, Vec<RangeInclusive<u16>>>,
+pub(in crate::compile) struct Rule {
+    pub(in crate::compile) sources: Vec<Addresses>,
+    pub(in crate::compile) destinations: Vec<Addresses>,
+    pub(in crate::compile) ports: BTreeMap<Protocol, Vec<RangeInclusive<u16>>>,
 }
 
 impl Rule {
     /// One match per family, protocol and part of a long list. Each clause tests one field, so OVN turns it
     /// into a conjunction whose flows are the sum, not the product, of the clauses.
-    pub(super) fn matches(&self) -> Vec<(Option<Family>, String)> {
+    pub(in crate::compile) fn matches(&self) -> Vec<(Option<Family>, String)> {
         let mut network = Vec::new();
         if self.sources.is_empty() && self.destinations.is_empty() {
             network.push((None, "ip".to_owned()));
@@ -162,7 +168,7 @@ impl Rule {
     }
 }
 
-pub(super) fn ports(protocol: &str, ranges: &[RangeInclusive<u16>]) -> String {
+pub(in crate::compile) fn ports(protocol: &str, ranges: &[RangeInclusive<u16>]) -> String {
     let clause = |range: &RangeInclusive<u16>| match (range.start(), range.end()) {
         (first, last) if first == last => format!("{protocol}.dst == {first}"),
         (first, last) => format!("{first} <= {protocol}.dst <= {last}"),

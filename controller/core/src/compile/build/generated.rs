@@ -27,13 +27,13 @@ const KINDS: [Kind; 7] = [
     Kind::StatefulSet,
     Kind::ConfigMap,
     Kind::Service,
-    Kind::ENDPOINTS,
+    Kind::Endpoints,
     Kind::Vip,
     Kind::SwitchLbRule,
 ];
 
 /// The objects of one owner.
-pub(super) struct Generated<'a> {
+pub(in crate::compile) struct Generated<'a> {
     view: &'a dyn View,
     owner: ObjectRef,
     uid: Arc<str>,
@@ -41,12 +41,17 @@ pub(super) struct Generated<'a> {
 }
 
 impl<'a> Generated<'a> {
-    pub(super) fn new<T: Typed + Payload>(view: &'a dyn View, owner: &T) -> Self {
+    pub(in crate::compile) fn new<T: Typed + Payload>(view: &'a dyn View, owner: &T) -> Self {
         Self { view, owner: report::reference(owner), uid: owner.meta().uid.clone(), wanted: BTreeSet::new() }
     }
 
     /// States an object, unless someone else's has its name.
-    pub(super) fn apply(&mut self, facts: &mut Facts, object: ObjectRef, mut body: Value) -> Outcome {
+    pub(in crate::compile) fn apply(
+        &mut self,
+        facts: &mut Facts,
+        object: ObjectRef,
+        mut body: Value,
+    ) -> Outcome {
         let is_workload = matches!(object.kind, Kind::Deployment | Kind::StatefulSet);
         let namespace = &object.namespace;
         if !namespace.is_empty() {
@@ -56,7 +61,7 @@ impl<'a> Generated<'a> {
             let owned = existing.owners.iter().any(|owner| owner.uid == self.uid);
             // An Endpoints object belongs to the owner of its Service.
             let adoptable =
-                object.kind == Kind::ENDPOINTS || (existing.owners.is_empty() && is_generated(existing));
+                object.kind == Kind::Endpoints || (existing.owners.is_empty() && is_generated(existing));
             if !owned && !adoptable {
                 return conflict(format!("{object} already exists and does not belong to this object"));
             }
@@ -72,7 +77,7 @@ impl<'a> Generated<'a> {
             body["spec"]["template"]["spec"]["imagePullSecrets"] = references.collect();
         }
 
-        let kind = Resource::of(self.owner.kind).map(|resource| resource.name);
+        let kind = Resource::of(self.owner.kind).name;
         body["metadata"]["ownerReferences"] = json!([{
             "apiVersion": crds::API_VERSION, "kind": kind, "name": self.owner.name, "uid": self.uid, "controller": true,
         }]);
@@ -83,12 +88,12 @@ impl<'a> Generated<'a> {
     }
 
     /// Spares an object from [`Self::prune`] without stating it.
-    pub(super) fn retain(&mut self, object: ObjectRef) {
+    pub(in crate::compile) fn retain(&mut self, object: ObjectRef) {
         self.wanted.insert(object);
     }
 
     /// Deletes the owner's other objects. Skipping this after an invalid edit keeps them running.
-    pub(super) fn prune(self, facts: &mut Facts) {
+    pub(in crate::compile) fn prune(self, facts: &mut Facts) {
         for kind in KINDS {
             for object in self.view.stores().linked_objects(kind, Link::Owner(self.uid.clone())) {
                 if !self.wanted.contains(&object.reference()) {
@@ -108,14 +113,14 @@ fn is_generated(meta: &Meta) -> bool {
 }
 
 /// The pods that carry the owner's UID and are not terminating, the oldest first.
-pub(super) fn pods<'a>(view: &'a dyn View, namespace: &str, owner: &Meta) -> Vec<&'a Arc<Pod>> {
+pub(in crate::compile) fn pods<'a>(view: &'a dyn View, namespace: &str, owner: &Meta) -> Vec<&'a Arc<Pod>> {
     let pods = view.stores().linked::<Pod>(Link::Owner(owner.uid.clone()));
     pods.filter(|pod| *pod.meta.namespace == *namespace && pod.meta.deleting_at.is_none()).collect()
 }
 
 /// The init container that sets which families a pod forwards: `none`, `ipv4` or `dual`. It is privileged because
 /// kubelets refuse these sysctls by default, and it has exited before anyone can `exec` into the pod's containers.
-pub(super) fn forwarding(image: &str, families: &str) -> Container {
+pub(in crate::compile) fn forwarding(image: &str, families: &str) -> Container {
     Container {
         name: "forwarding".into(),
         image: Some(image.into()),
@@ -127,7 +132,7 @@ pub(super) fn forwarding(image: &str, families: &str) -> Container {
 }
 
 /// The NetworkAttachmentDefinition, as `NAMESPACE/NAME`, by which a pod joins an OVN subnet beside another plugin.
-pub(super) fn network_of(view: &dyn View, subnet: &str) -> Outcome<String> {
+pub(in crate::compile) fn network_of(view: &dyn View, subnet: &str) -> Outcome<String> {
     let provider = &report::subnet(view, subnet)?.spec.provider;
     let [name, namespace, "ovn"] = provider.split('.').collect::<Vec<_>>()[..] else {
         return invalid(format!(
@@ -141,7 +146,7 @@ pub(super) fn network_of(view: &dyn View, subnet: &str) -> Outcome<String> {
 }
 
 /// A workload's name must be a DNS label, with room for the suffix of its pods' labels.
-pub(super) fn check_name(name: &str, longest: usize) -> Outcome {
+pub(in crate::compile) fn check_name(name: &str, longest: usize) -> Outcome {
     if name.len() > longest || name.contains('.') {
         return invalid(format!(
             "the generated name {name} must have at most {longest} characters and no dot"
@@ -151,7 +156,7 @@ pub(super) fn check_name(name: &str, longest: usize) -> Outcome {
 }
 
 /// Parses the `key:value` or `key=value` entries of a selector.
-pub(super) fn selector(entries: &[String]) -> Outcome<BTreeMap<&str, &str>> {
+pub(in crate::compile) fn selector(entries: &[String]) -> Outcome<BTreeMap<&str, &str>> {
     let pairs = entries.iter().map(|entry| match entry.split([':', '=']).collect::<Vec<_>>()[..] {
         [key, value] if !key.ends_with('!') => Ok((key.trim(), value.trim())),
         _ => invalid(format!("selector: {entry:?} is not of the form key:value or key=value")),

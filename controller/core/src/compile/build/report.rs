@@ -23,52 +23,52 @@ const VPC_EIP: &str = "ovn.kubernetes.io/vpc_eip";
 
 /// Why an object is not ready.
 #[derive(Clone, Debug)]
-pub(super) struct Problem {
-    pub(super) reason: Arc<str>,
-    pub(super) message: String,
+pub(in crate::compile) struct Problem {
+    pub(in crate::compile) reason: Arc<str>,
+    pub(in crate::compile) message: String,
     cause: Option<Box<Cause>>,
 }
 
 impl Problem {
-    pub(super) fn is_pending(&self) -> bool {
+    pub(in crate::compile) fn is_pending(&self) -> bool {
         *self.reason == *PENDING
     }
 
-    pub(super) fn is_invalid(&self) -> bool {
+    pub(in crate::compile) fn is_invalid(&self) -> bool {
         *self.reason == *INVALID
     }
 
-    pub(super) fn because(self, cause: Cause) -> Self {
+    pub(in crate::compile) fn because(self, cause: Cause) -> Self {
         Self { cause: Some(Box::new(cause)), ..self }
     }
 
     /// The same problem in other words.
-    pub(super) fn reworded(self, message: &str) -> Self {
+    pub(in crate::compile) fn reworded(self, message: &str) -> Self {
         Self { message: excerpt(message, 1000), ..self }
     }
 }
 
-pub(super) type Outcome<T = ()> = Result<T, Problem>;
+pub(in crate::compile) type Outcome<T = ()> = Result<T, Problem>;
 
-pub(super) fn problem<T>(reason: &str, message: impl Into<String>) -> Outcome<T> {
+pub(in crate::compile) fn problem<T>(reason: &str, message: impl Into<String>) -> Outcome<T> {
     Err(Problem { reason: reason.into(), message: excerpt(&message.into(), 1000), cause: None })
 }
 
-pub(super) fn invalid<T>(message: impl Into<String>) -> Outcome<T> {
+pub(in crate::compile) fn invalid<T>(message: impl Into<String>) -> Outcome<T> {
     problem(INVALID, message)
 }
 
-pub(super) fn conflict<T>(message: impl Into<String>) -> Outcome<T> {
+pub(in crate::compile) fn conflict<T>(message: impl Into<String>) -> Outcome<T> {
     problem("Conflict", message)
 }
 
 /// Something that normally passes, and so causes no warning.
-pub(super) fn pending<T>(message: impl Into<String>) -> Outcome<T> {
+pub(in crate::compile) fn pending<T>(message: impl Into<String>) -> Outcome<T> {
     problem(PENDING, message)
 }
 
 /// An object that a spec refers to.
-pub(super) fn found<T>(object: Option<T>, kind: &str, name: &str) -> Outcome<T> {
+pub(in crate::compile) fn found<T>(object: Option<T>, kind: &str, name: &str) -> Outcome<T> {
     match object {
         Some(object) => Ok(object),
         None if name.is_empty() => invalid(format!("the spec names no {kind}")),
@@ -82,7 +82,7 @@ pub(super) fn found<T>(object: Option<T>, kind: &str, name: &str) -> Outcome<T> 
 }
 
 /// A subnet that can be used.
-pub(super) fn subnet(view: &dyn View, name: &str) -> Outcome<Arc<SubnetView>> {
+pub(in crate::compile) fn subnet(view: &dyn View, name: &str) -> Outcome<Arc<SubnetView>> {
     let subnet = found(view.subnet(name), "Subnet", name)?;
     match &subnet.invalid {
         Some((_, message)) => {
@@ -96,7 +96,7 @@ pub(super) fn subnet(view: &dyn View, name: &str) -> Outcome<Arc<SubnetView>> {
 }
 
 /// A Vpc that has a router.
-pub(super) fn vpc(view: &dyn View, name: &str) -> Outcome<Arc<VpcView>> {
+pub(in crate::compile) fn vpc(view: &dyn View, name: &str) -> Outcome<Arc<VpcView>> {
     let vpc = found(view.vpc(name), "Vpc", name)?;
     if vpc.mirrored || vpc.never_accepted {
         return invalid(format!("Vpc {name} has no router that Weir manages"));
@@ -104,12 +104,12 @@ pub(super) fn vpc(view: &dyn View, name: &str) -> Outcome<Arc<VpcView>> {
     Ok(vpc)
 }
 
-pub(super) fn reference<T: HasKind + Payload>(object: &T) -> ObjectRef {
+pub(in crate::compile) fn reference<T: HasKind + Payload>(object: &T) -> ObjectRef {
     ObjectRef::namespaced(T::KIND, object.meta().namespace.clone(), object.meta().name.clone())
 }
 
 /// States the `Ready` condition and the fields of `status`. Success waits for the unit's rows.
-pub(super) fn status<T: HasKind + Payload, V>(
+pub(in crate::compile) fn status<T: HasKind + Payload, V>(
     facts: &mut Facts,
     object: &T,
     outcome: &Outcome<V>,
@@ -123,7 +123,12 @@ pub(super) fn status<T: HasKind + Payload, V>(
 }
 
 /// States the `Ready` condition alone, and returns when it is written.
-pub(super) fn ready<V>(facts: &mut Facts, object: &ObjectRef, uid: &Arc<str>, outcome: &Outcome<V>) -> Gate {
+pub(in crate::compile) fn ready<V>(
+    facts: &mut Facts,
+    object: &ObjectRef,
+    uid: &Arc<str>,
+    outcome: &Outcome<V>,
+) -> Gate {
     let (gate, why) = match outcome {
         Ok(_) => (Gate::Committed, ("ReconcileSuccess", "")),
         Err(problem) => (Gate::Now, (&*problem.reason, &*problem.message)),
@@ -139,12 +144,12 @@ pub(super) fn ready<V>(facts: &mut Facts, object: &ObjectRef, uid: &Arc<str>, ou
 }
 
 /// Tells the webhook the cause of the condition or event with this message.
-pub(super) fn explain(facts: &mut Facts, message: &str, cause: Cause) {
+pub(in crate::compile) fn explain(facts: &mut Facts, message: &str, cause: Cause) {
     facts.explanation = Some(Box::new(Explanation { message: message.into(), cause }));
 }
 
 /// States the `Degraded` condition: the parts of the spec that have no effect.
-pub(super) fn degraded<T: HasKind + Payload, V>(
+pub(in crate::compile) fn degraded<T: HasKind + Payload, V>(
     facts: &mut Facts,
     object: &T,
     outcome: &Outcome<V>,
@@ -161,8 +166,14 @@ pub(super) fn degraded<T: HasKind + Payload, V>(
 }
 
 /// Warns about a cluster-scoped object over the flow budget. It applies all the same.
-pub(super) fn cost(view: &dyn View, facts: &mut Facts, object: &ObjectRef, uid: &Arc<str>, flows: u64) {
-    let budget = view.stores().isolation().flow_budget;
+pub(in crate::compile) fn cost(
+    view: &dyn View,
+    facts: &mut Facts,
+    object: &ObjectRef,
+    uid: &Arc<str>,
+    flows: u64,
+) {
+    let budget = view.config().isolation.flow_budget;
     if cost::exceeds(flows, budget) {
         let message = format!(
             "its rules need about {flows} flows on a node, more than --flow-budget={budget}; they are enforced, but \
@@ -173,18 +184,18 @@ pub(super) fn cost(view: &dyn View, facts: &mut Facts, object: &ObjectRef, uid: 
 }
 
 /// Checks that the objects of these kinds are known, before something is removed for their absence.
-pub(super) fn readable(view: &dyn View, kinds: &[Kind]) -> Outcome {
+pub(in crate::compile) fn readable(view: &dyn View, kinds: &[Kind]) -> Outcome {
     let unreadable = view.stores().unreadable().find(|kind| kinds.contains(kind));
     unreadable.map_or(Ok(()), |kind| pending(format!("the controller cannot list {}", kind.plural())))
 }
 
 /// Whether the object has Weir's finalizer. Rules need none, but Kube-OVN leaves its own on them.
-pub(super) fn finalizer<T: HasKind + Payload>(facts: &mut Facts, object: &T, held: bool) {
+pub(in crate::compile) fn finalizer<T: HasKind + Payload>(facts: &mut Facts, object: &T, held: bool) {
     rows::kube(facts, &reference(object), &object.meta().uid, Gate::Now, Fields::Finalizer(held));
 }
 
 /// Writes values that Weir chose to the fields of the spec that are empty: each field's name, value and choice.
-pub(super) fn fill_spec<T: HasKind + Payload>(
+pub(in crate::compile) fn fill_spec<T: HasKind + Payload>(
     facts: &mut Facts,
     object: &T,
     fields: [(&str, &str, String); 2],
@@ -199,7 +210,11 @@ pub(super) fn fill_spec<T: HasKind + Payload>(
 
 /// States labels for clients to select by. A value that no label can hold becomes empty, since a refused patch
 /// would hold back the status.
-pub(super) fn labels<T: HasKind + Payload>(facts: &mut Facts, object: &T, labels: &[(&str, &str)]) {
+pub(in crate::compile) fn labels<T: HasKind + Payload>(
+    facts: &mut Facts,
+    object: &T,
+    labels: &[(&str, &str)],
+) {
     let fits = |value: &str| {
         let marks = ['-', '_', '.'];
         value.len() <= MAX_LABEL
@@ -212,17 +227,22 @@ pub(super) fn labels<T: HasKind + Payload>(facts: &mut Facts, object: &T, labels
 }
 
 /// Sets an annotation.
-pub(super) fn annotation<T: HasKind + Payload>(facts: &mut Facts, object: &T, key: &str, value: &str) {
+pub(in crate::compile) fn annotation<T: HasKind + Payload>(
+    facts: &mut Facts,
+    object: &T,
+    key: &str,
+    value: &str,
+) {
     let fields = Fields::Annotations([(key.into(), Some(value.into()))].into());
     rows::kube(facts, &reference(object), &object.meta().uid, Gate::Now, fields);
 }
 
 /// Names the EIP of a NAT rule in an annotation.
-pub(super) fn eip_name<T: HasKind + Payload>(facts: &mut Facts, rule: &T, eip: &str) {
+pub(in crate::compile) fn eip_name<T: HasKind + Payload>(facts: &mut Facts, rule: &T, eip: &str) {
     annotation(facts, rule, VPC_EIP, eip);
 }
 
 /// An optional value as text.
-pub(super) fn text(value: Option<impl ToString>) -> String {
+pub(in crate::compile) fn text(value: Option<impl ToString>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()
 }

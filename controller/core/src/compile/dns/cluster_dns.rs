@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::corefile;
+use crate::compile::tenants::service_link;
 use crate::compile::view::View;
 use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::links::{CLUSTER_DNS_LABEL, Link};
@@ -14,10 +15,10 @@ use crate::stores::SYSTEM_NAMESPACE;
 const UPSTREAM: &str = "kube-dns-upstream";
 
 /// The domain of a cluster whose Corefile names none. The admission policy assumes it too.
-pub(super) const USUAL_DOMAIN: &str = "cluster.local";
+pub(in crate::compile) const USUAL_DOMAIN: &str = "cluster.local";
 
 /// The Service with kubeadm's name, or else the oldest with the label.
-pub(super) fn service(view: &dyn View) -> Option<&Parsed<ServiceSpec>> {
+pub(in crate::compile) fn service(view: &dyn View) -> Option<&Parsed<ServiceSpec>> {
     let stores = view.stores();
     let labelled = || {
         let mut all = stores.linked::<Parsed<ServiceSpec>>(Link::ClusterDns).map(|service| &**service);
@@ -27,7 +28,7 @@ pub(super) fn service(view: &dyn View) -> Option<&Parsed<ServiceSpec>> {
 }
 
 /// The addresses that pods may have in their resolv.conf: those of that Service, and of a node-local cache.
-pub(super) fn nameservers(view: &dyn View) -> Vec<IpAddr> {
+pub(in crate::compile) fn nameservers(view: &dyn View) -> Vec<IpAddr> {
     let config = view.config();
     let mut all: BTreeSet<IpAddr> = config.nameservers.iter().copied().collect();
     all.extend(service(view).into_iter().flat_map(|it| &it.spec.cluster_ips));
@@ -40,7 +41,7 @@ pub(super) fn nameservers(view: &dyn View) -> Vec<IpAddr> {
 }
 
 /// The cluster's domain: the first zone that CoreDNS serves from Kubernetes.
-pub(super) fn domain(view: &dyn View) -> String {
+pub(in crate::compile) fn domain(view: &dyn View) -> String {
     let directives = corefiles(view, "coredns").flat_map(|text| corefile::directives(text, "kubernetes"));
     let zones = directives.flat_map(|directive| directive.arguments);
     let mut zones = zones.map(|zone| zone.trim_end_matches('.').to_ascii_lowercase());
@@ -48,8 +49,8 @@ pub(super) fn domain(view: &dyn View) -> String {
 }
 
 /// Whether a text is a domain name in lower case, without a final dot.
-pub(super) fn is_domain(text: &str) -> bool {
-    text.split('.').all(super::service_link::settings::is_label)
+pub(in crate::compile) fn is_domain(text: &str) -> bool {
+    text.split('.').all(service_link::settings::is_label)
 }
 
 /// The Corefiles in kube-system whose ConfigMaps have this word in their names, the oldest first.
@@ -59,12 +60,12 @@ fn corefiles<'a>(view: &'a dyn View, word: &'a str) -> impl Iterator<Item = &'a 
 }
 
 /// Whether a Service is that of the cluster's DNS.
-pub(super) fn is(view: &dyn View, namespace: &str, name: &str) -> bool {
+pub(in crate::compile) fn is(view: &dyn View, namespace: &str, name: &str) -> bool {
     namespace == SYSTEM_NAMESPACE && service(view).is_some_and(|dns| *dns.meta.name == *name)
 }
 
 /// The image of the Deployment with kubeadm's name, or else of the oldest CoreDNS with the label.
-pub(super) fn image(view: &dyn View) -> Option<&str> {
+pub(in crate::compile) fn image(view: &dyn View) -> Option<&str> {
     fn image_of(object: &Object) -> Option<&str> {
         match object {
             Object::Workload(_, workload) => Some(&workload.image),

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 /// A container that reads its Corefile from the volume `config`.
-pub(super) fn container(image: &str, further_mounts: &[Value]) -> Value {
+pub(in crate::compile) fn container(image: &str, further_mounts: &[Value]) -> Value {
     let mut mounts = vec![json!({ "name": "config", "mountPath": "/etc/coredns", "readOnly": true })];
     mounts.extend_from_slice(further_mounts);
 
@@ -29,7 +29,12 @@ pub(super) fn annotation_volume(name: &str, file: &str, annotation: &str) -> Val
 }
 
 /// A Deployment that labels its pods `k8s-app=NAME` and spreads them over the Linux nodes.
-pub(super) fn deployment(name: &str, labels: &Value, replicas: i32, mut template: Value) -> Value {
+pub(in crate::compile) fn deployment(
+    name: &str,
+    labels: &Value,
+    replicas: i32,
+    mut template: Value,
+) -> Value {
     let selector = json!({ "matchLabels": { "k8s-app": name } });
     template["metadata"]["labels"]["k8s-app"] = name.into();
     template["spec"]["nodeSelector"] = json!({ "kubernetes.io/os": "linux" });

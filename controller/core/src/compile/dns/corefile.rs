@@ -2,11 +2,11 @@
 
 /// One occurrence of a directive.
 pub(super) struct Directive<'a> {
-    pub(super) arguments: Vec<&'a str>,
+    pub(in crate::compile) arguments: Vec<&'a str>,
     /// The words between its braces, if it has any.
-    pub(super) block: Option<Vec<&'a str>>,
+    pub(in crate::compile) block: Option<Vec<&'a str>>,
     /// The offset after its opening brace, or else after its last argument.
-    pub(super) end: usize,
+    pub(in crate::compile) end: usize,
 }
 
 struct Word<'a> {

@@ -3,12 +3,12 @@
 use crds::keys;
 use serde_json::{Value, json};
 
-use crate::model::io::Config;
+use crate::model::config::Config;
 use crate::model::watched::Meta;
 
 /// The label that selects a server's pods.
-pub(super) const LABEL: &str = "k8s-app";
-pub(super) const DEFAULT_REPLICAS: i32 = 2;
+pub(in crate::compile) const LABEL: &str = "k8s-app";
+pub(in crate::compile) const DEFAULT_REPLICAS: i32 = 2;
 const NOBODY: u32 = 65534;
 
 /// Whether a pod serves DNS at addresses of its own to tenants: those of routed classes, or of a VpcDns.
@@ -17,16 +17,16 @@ pub(crate) fn is_server(config: &Config, pod: &Meta) -> bool {
     pod.namespace == config.namespace && (name == crds::routed::DNS || name.starts_with("vpc-dns-"))
 }
 
-pub(super) struct Server<'a> {
-    pub(super) name: &'a str,
-    pub(super) image: &'a str,
-    pub(super) account: &'a str,
-    pub(super) owner_uid: &'a str,
-    pub(super) replicas: i32,
+pub(in crate::compile) struct Server<'a> {
+    pub(in crate::compile) name: &'a str,
+    pub(in crate::compile) image: &'a str,
+    pub(in crate::compile) account: &'a str,
+    pub(in crate::compile) owner_uid: &'a str,
+    pub(in crate::compile) replicas: i32,
 }
 
 impl Server<'_> {
-    pub(super) fn deployment(&self) -> Value {
+    pub(in crate::compile) fn deployment(&self) -> Value {
         let selector = json!({ "matchLabels": { LABEL: self.name } });
         let container = json!({
             "name": "dns", "image": self.image, "imagePullPolicy": "IfNotPresent", "command": ["/kube-ovn/weir-dns"],

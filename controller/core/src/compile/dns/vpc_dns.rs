@@ -9,11 +9,13 @@ use crds::{keys, net};
 use ipnet::IpNet;
 use serde_json::{Value, json};
 
-use super::generated::{self, Generated};
-use super::lookup::pods;
-use super::report::{self, Outcome, conflict, found, invalid, pending, problem};
-use super::service_link::settings::is_label;
-use super::{coredns, corefile, rows, steering};
+use super::{coredns, corefile};
+use crate::compile::build::generated::{self, Generated};
+use crate::compile::build::report::{self, Outcome, conflict, found, invalid, pending, problem};
+use crate::compile::build::rows;
+use crate::compile::external::steering;
+use crate::compile::lookup::pods;
+use crate::compile::tenants::service_link::settings::is_label;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::links::Link;
@@ -36,14 +38,14 @@ const SETTINGS: [&str; 7] = [
 /// The file with the `namespaces` of the VPC, in the pods.
 const NAMESPACES_FILE: &str = "/etc/vpc-dns/namespaces";
 
-pub(super) fn compile(view: &dyn View, dns: &VpcDns, facts: &mut Facts) {
+pub(in crate::compile) fn compile(view: &dyn View, dns: &VpcDns, facts: &mut Facts) {
     let active = generate(view, dns, facts);
     let outcome = active.clone().and_then(|name| running(view, dns, &name));
     report::status(facts, dns, &outcome, json!({ "active": active.is_ok() }));
 }
 
 /// What its `Ready` condition says.
-pub(super) fn state(view: &dyn View, dns: &VpcDns) -> Outcome {
+pub(in crate::compile) fn state(view: &dyn View, dns: &VpcDns) -> Outcome {
     running(view, dns, &generate(view, dns, &mut Facts::default())?)
 }
 
@@ -58,7 +60,7 @@ fn running(view: &dyn View, dns: &VpcDns, name: &str) -> Outcome {
 }
 
 /// The addresses of its pods in its VPC.
-pub(super) fn servers(view: &dyn View, dns: &VpcDns) -> Vec<IpAddr> {
+pub(in crate::compile) fn servers(view: &dyn View, dns: &VpcDns) -> Vec<IpAddr> {
     let namespace = &view.config().namespace;
     let own = generated::pods(view, namespace, &dns.meta);
     own.iter().flat_map(|pod| pods::addresses_in(view, namespace, &pod.meta.name, &dns.spec.vpc)).collect()
@@ -245,7 +247,7 @@ fn confined(written: &str) -> Option<String> {
 }
 
 /// The namespaces that a Vpc lists. If it lists none, those that its Subnets list, or that use one of them.
-pub(super) fn namespaces(view: &dyn View, vpc: &str) -> Vec<String> {
+pub(in crate::compile) fn namespaces(view: &dyn View, vpc: &str) -> Vec<String> {
     let stores = view.stores();
     let names = stores.vpc_namespaces(vpc).cloned().unwrap_or_else(|| {
         let subnets = view.vpc_subnets(vpc);

@@ -3,12 +3,12 @@
 //! OVN applies one row in each of a switch's two pipelines. A router's limit and an address's limit use opposite
 //! pipelines for the same direction, so both apply.
 
+use crds::Bandwidth;
 use crds::names;
-use crds::spec::Bandwidth;
 use ovsdb::{Atom, Value};
 
-use super::rows;
-use super::view::View;
+use crate::compile::build::rows;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, RowKey, Table};
 use crate::model::projected::Allocation;
 
@@ -23,7 +23,13 @@ pub(crate) fn key(switch: &str, direction: &str, priority: i64, matching: &str) 
 }
 
 /// Limits all that a VPC's router exchanges with the network.
-pub(super) fn of_router(view: &dyn View, router: &str, switch: &str, limits: &Bandwidth, facts: &mut Facts) {
+pub(in crate::compile) fn of_router(
+    view: &dyn View,
+    router: &str,
+    switch: &str,
+    limits: &Bandwidth,
+    facts: &mut Facts,
+) {
     let port = names::switch_port(switch, router);
     // ARP and the network's multicast do not count.
     let egress = format!("inport == {port:?} && ip");
@@ -64,7 +70,11 @@ fn limit(
 }
 
 /// A QoS row of a switch, still without an effect.
-pub(super) fn row(switch: &str, (direction, priority): (&str, i64), matching: &str) -> rows::RowBuilder {
+pub(in crate::compile) fn row(
+    switch: &str,
+    (direction, priority): (&str, i64),
+    matching: &str,
+) -> rows::RowBuilder {
     let key = key(switch, direction, priority, matching);
     rows::child(Table::Qos, &key, RowKey::new(Table::LogicalSwitch, switch), "qos_rules")
         .whole("direction", Value::string(direction))

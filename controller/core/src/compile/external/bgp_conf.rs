@@ -2,23 +2,23 @@
 
 use crds::bgp::{Evpn, Peering};
 
-use super::{report, rows};
+use crate::compile::build::{report, rows};
 use crate::model::compiled::Facts;
 use crate::model::settings::{Setting, access, route_filters};
 use crate::model::watched::{BgpConf, EvpnConf};
 
-pub(super) fn peering(conf: &BgpConf) -> Result<Peering, String> {
-    Peering::new(&conf.spec)?.with_secret(conf.spec.added.password_secret_ref.as_ref())
+pub(in crate::compile) fn peering(conf: &BgpConf) -> Result<Peering, String> {
+    Peering::new(&conf.spec)?.with_secret(conf.spec.password_secret_ref.as_ref())
 }
 
 pub(super) fn vpn(conf: &EvpnConf) -> Result<Evpn, String> {
-    Evpn::new(&conf.spec)?.with_trusted_endpoints(&conf.spec.added.trusted_endpoints)
+    Evpn::new(&conf.spec)?.with_trusted_endpoints(&conf.spec.trusted_endpoints)
 }
 
-pub(super) fn compile(conf: &BgpConf, facts: &mut Facts) {
+pub(in crate::compile) fn compile(conf: &BgpConf, facts: &mut Facts) {
     let meta = &conf.meta;
     let object = report::reference(conf);
-    let filters = route_filters::of(meta, &conf.spec.added.route_filters);
+    let filters = route_filters::of(meta, &conf.spec.route_filters);
     let nodes = access::bgp_nodes(conf);
     let problems =
         [peering(conf).err(), nodes.problem()].into_iter().chain(filters.iter().map(Setting::problem));
@@ -32,7 +32,7 @@ pub(super) fn compile(conf: &BgpConf, facts: &mut Facts) {
     }
 }
 
-pub(super) fn evpn(conf: &EvpnConf, facts: &mut Facts) {
+pub(in crate::compile) fn evpn(conf: &EvpnConf, facts: &mut Facts) {
     if let Err(message) = vpn(conf) {
         rows::warning(facts, &report::reference(conf), &conf.meta.uid, "InvalidSpec", &message);
     }

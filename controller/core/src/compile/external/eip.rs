@@ -10,10 +10,10 @@ use crds::{keys, names};
 use ovsdb::Value;
 use serde_json::json;
 
-use super::report::{self, text};
-use super::rows;
-use super::vpc::external;
+use crate::compile::build::report::{self, text};
+use crate::compile::build::rows;
 use crate::compile::view::View;
+use crate::compile::vpc::external;
 use crate::model::compiled::{Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::projected::{Allocation, AllocationStatus, EipType, EipView};
 use crate::model::watched::OvnEip;
@@ -29,7 +29,7 @@ const NAME_IN_USE: &str = "NameInUse";
 /// Condition reason: no Vpc uses it.
 const UNUSED: &str = "NotUsed";
 
-pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
+pub(in crate::compile) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     let mut facts = Facts::default();
     let Some(eip) = view.ovn_eip(name) else { return facts };
     let object = ObjectRef::cluster(Kind::OvnEip, name.clone());
@@ -84,7 +84,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         let (spec, v4, v6) = (&stored.spec, text(allocation.v4), text(allocation.v6));
         report::fill_spec(&mut facts, &**stored, [("v4Ip", &spec.v4_ip, v4), ("v6Ip", &spec.v6_ip, v6)]);
         if usable(view, &allocation.subnet) {
-            super::bandwidth::of_addresses(view, allocation, &spec.added.bandwidth, &mut facts);
+            super::bandwidth::of_addresses(view, allocation, &spec.bandwidth, &mut facts);
         }
     }
     fields(&object, &eip, allocation, wanted, &mut facts);

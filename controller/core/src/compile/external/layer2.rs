@@ -20,7 +20,7 @@ const PROBERS: usize = 2;
 
 /// Says who else has an address. Once it `is_announced`, a probe's answer could be a node's, so only a node's own
 /// addresses count.
-pub(super) fn conflict(view: &dyn View, ip: IpAddr, is_announced: bool) -> Option<String> {
+pub(in crate::compile) fn conflict(view: &dyn View, ip: IpAddr, is_announced: bool) -> Option<String> {
     let mut nodes = view.stores().linked::<Node>(Link::Address(ip));
     let node = nodes.find(|node| !is_announced || host_addresses::internal(node).any(|own| own == ip))?;
 
@@ -36,13 +36,13 @@ pub(super) fn conflict(view: &dyn View, ip: IpAddr, is_announced: bool) -> Optio
 }
 
 /// Whether a node has probed the address and got no answer.
-pub(super) fn is_found_free(view: &dyn View, ip: IpAddr) -> bool {
+pub(in crate::compile) fn is_found_free(view: &dyn View, ip: IpAddr) -> bool {
     view.stores().linked::<Node>(Link::FreeAddress(ip)).next().is_some()
 }
 
 /// The nodes that probe an object's new addresses, which are none while they look for their interfaces. `None` if no
 /// node can.
-pub(super) fn probers(view: &dyn View, subnet: &str, uid: &Arc<str>) -> Option<Vec<Arc<str>>> {
+pub(in crate::compile) fn probers(view: &dyn View, subnet: &str, uid: &Arc<str>) -> Option<Vec<Arc<str>>> {
     let names = |link| -> BTreeSet<Arc<str>> {
         view.stores().linked::<Node>(link).map(|node| node.meta.name.clone()).collect()
     };
@@ -59,18 +59,18 @@ pub(super) fn probers(view: &dyn View, subnet: &str, uid: &Arc<str>) -> Option<V
 }
 
 /// Whether any node has looked for its interface in a subnet. They do so once the subnet has its first address.
-pub(super) fn is_surveyed(view: &dyn View, subnet: &str) -> bool {
+pub(in crate::compile) fn is_surveyed(view: &dyn View, subnet: &str) -> bool {
     let has_nodes = |name: &str| view.stores().linked::<Node>(links::layer2_nodes(name)).next().is_some();
     has_nodes(subnet) || has_nodes(&format!("!{subnet}"))
 }
 
 /// The place of a node among those that a Vip lists. Others come last.
-pub(super) fn rank(vip: Option<&Meta>, node: &str) -> usize {
+pub(in crate::compile) fn rank(vip: Option<&Meta>, node: &str) -> usize {
     vip.and_then(|vip| position(vip, keys::LAYER2_NODES, node)).unwrap_or(usize::MAX)
 }
 
 /// Keeps the first few nodes. The one that answers comes first, since a move resets connections.
-pub(super) fn shortlist(view: &dyn View, nodes: &mut Vec<Arc<str>>) {
+pub(in crate::compile) fn shortlist(view: &dyn View, nodes: &mut Vec<Arc<str>>) {
     nodes.truncate(NODES);
 
     let replaces = |node: &str, other: &str| {

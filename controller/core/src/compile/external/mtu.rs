@@ -10,7 +10,7 @@ use std::sync::Arc;
 use crds::net::DualIps;
 use crds::{SubnetSpec, keys, names};
 
-use crate::compile::acl;
+use crate::compile::build::acl;
 use crate::compile::subnet::localnet;
 use crate::compile::view::View;
 use crate::model::compiled::{Column, Facts, RowKey, Table};
@@ -18,7 +18,7 @@ use crate::model::links::Link;
 use crate::model::projected::Selecting;
 use crate::model::watched::Node;
 
-pub(super) const MTU: &str = "gateway_mtu";
+pub(in crate::compile) const MTU: &str = "gateway_mtu";
 const BYPASS: &str = "gateway_mtu_bypass";
 /// The tier and priority of the ACL for a port's errors, ahead of all policies.
 const ERROR_RANK: (i64, i64) = (0, 1002);
@@ -26,13 +26,18 @@ const ERROR_RANK: (i64, i64) = (0, 1002);
 /// The options of a port in an external network, or `None` while the pods' MTU is not known.
 ///
 /// Where nodes or subnets differ, the largest MTU counts, so that no packet is refused that could have arrived.
-pub(super) fn external_options(view: &dyn View, router: &str, external: &SubnetSpec) -> Option<Column> {
+pub(in crate::compile) fn external_options(
+    view: &dyn View,
+    router: &str,
+    external: &SubnetSpec,
+) -> Option<Column> {
     let selected = view.selected_nodes(&Selecting::External);
     let gateways: Vec<_> = selected.iter().filter_map(|name| view.stores().named::<Node>(name)).collect();
 
     let of_pods = pod_mtu(view, router, &gateways)?;
-    let of_network =
-        localnet::segment(view, external).ok().and_then(|segment| network_mtu(&segment.network, &gateways));
+    let of_network = localnet::physical_network(view, external)
+        .ok()
+        .and_then(|physical| network_mtu(&physical.network, &gateways));
 
     let mut options = Vec::new();
     // Network cards cannot offload the check, so it is left out where it is not needed.
@@ -48,12 +53,12 @@ pub(super) fn external_options(view: &dyn View, router: &str, external: &SubnetS
 /// The MTU of the port in an underlay subnet, if the VLAN's differs from the overlay's and the Subnet sets none.
 ///
 /// TCP is checked too: a VM and a host on the nodes' network can both have a larger MTU than `ovn0` between them.
-pub(super) fn of_underlay(view: &dyn View, spec: &SubnetSpec) -> Option<u32> {
+pub(in crate::compile) fn of_underlay(view: &dyn View, spec: &SubnetSpec) -> Option<u32> {
     if spec.vlan.is_empty() || spec.mtu != 0 {
         return None;
     }
 
-    let network = localnet::segment(view, spec).ok()?.network;
+    let network = localnet::physical_network(view, spec).ok()?.network;
     // Each new pod recompiles its subnet, so one node stands for all.
     let node = [view.stores().linked::<Node>(Link::KnownMtus(network.clone())).next()?];
     let of_overlay = overlay_mtu(&node)?;
@@ -64,7 +69,7 @@ pub(super) fn of_underlay(view: &dyn View, spec: &SubnetSpec) -> Option<u32> {
 
 /// Keeps the errors of a router port out of connection tracking on their way to the physical network. There, the userspace
 /// datapath would damage the MTU of an ICMPv6 error about a connection that a pod has opened.
-pub(super) fn pass_errors(view: &dyn View, switch: &str, addresses: DualIps, facts: &mut Facts) {
+pub(in crate::compile) fn pass_errors(view: &dyn View, switch: &str, addresses: DualIps, facts: &mut Facts) {
     let Some(ip) = addresses.v6.filter(|_| view.config().userspace != Some(false)) else { return };
 
     let matching =

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use crds::net::{self, DualIps};
 use crds::{keys, names};
 
-use super::rows;
-use super::service::pools::Pool;
+use crate::compile::build::rows;
+use crate::compile::service::pools::Pool;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 use crate::model::reasons::ADDRESS_REPLACED;
@@ -41,7 +41,7 @@ fn write(object: &ObjectRef, uid: &Arc<str>, record: &Record, facts: &mut Facts)
 }
 
 /// Records the addresses of a Vpc that an administrator wrote, in the external `subnets` that it asks for.
-pub(super) fn record_vpc<'a>(
+pub(in crate::compile) fn record_vpc<'a>(
     view: &dyn View,
     (router, uid): (&Arc<str>, &Arc<str>),
     subnets: impl Iterator<Item = &'a Arc<str>>,
@@ -62,7 +62,12 @@ pub(super) fn record_vpc<'a>(
 }
 
 /// Records the addresses of a namespace's networks. A restore may bring a network back after its namespace.
-pub(super) fn record_namespace(view: &dyn View, namespace: &ObjectRef, uid: &Arc<str>, facts: &mut Facts) {
+pub(in crate::compile) fn record_namespace(
+    view: &dyn View,
+    namespace: &ObjectRef,
+    uid: &Arc<str>,
+    facts: &mut Facts,
+) {
     if !view.stores().is_restricted(&namespace.name) {
         return;
     }
@@ -80,7 +85,12 @@ pub(super) fn record_namespace(view: &dyn View, namespace: &ObjectRef, uid: &Arc
 }
 
 /// The recorded addresses that a router's new port in a subnet can have again. An event names the others.
-pub(super) fn reclaim(view: &dyn View, router: &Arc<str>, subnet: &Arc<str>, facts: &mut Facts) -> DualIps {
+pub(in crate::compile) fn reclaim(
+    view: &dyn View,
+    router: &Arc<str>,
+    subnet: &Arc<str>,
+    facts: &mut Facts,
+) -> DualIps {
     let stores = view.stores();
     let vpc = ObjectRef::cluster(Kind::Vpc, router.clone());
     let (owner, keeper, key) = match stores.tenant_of(Kind::Vpc, router) {

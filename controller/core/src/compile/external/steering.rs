@@ -9,8 +9,9 @@ use crds::net::{self, Family};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use ovsdb::Value;
 
-use super::report::{self, Outcome, invalid};
-use super::{acl, egress_ip, rows};
+use super::egress_ip;
+use crate::compile::build::report::{self, Outcome, invalid};
+use crate::compile::build::{acl, rows};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef, RowKey, Table};
 use crate::model::strings::digest;
@@ -22,13 +23,13 @@ const BITS: u8 = 6;
 pub(super) const EGRESS_IP: i64 = 29160;
 
 /// The CIDRs of a subnet.
-pub(super) fn cidrs(view: &dyn View, subnet: &str) -> Vec<IpNet> {
+pub(in crate::compile) fn cidrs(view: &dyn View, subnet: &str) -> Vec<IpNet> {
     let nets = view.subnet(subnet).and_then(|subnet| net::parse_dual_cidrs(&subnet.spec.cidr_block).ok());
     nets.unwrap_or_default().iter().collect()
 }
 
 /// Checks that the subnet's pods send their traffic through the VPC's router.
-pub(super) fn check_routed(view: &dyn View, name: &str) -> Outcome {
+pub(in crate::compile) fn check_routed(view: &dyn View, name: &str) -> Outcome {
     let subnet = report::subnet(view, name)?;
     if subnet.has_logical_gateway() || subnet.is_u2o() {
         return Ok(());
@@ -39,7 +40,7 @@ pub(super) fn check_routed(view: &dyn View, name: &str) -> Outcome {
 }
 
 /// The destinations that belong to the peers of a VPC.
-pub(super) fn peered(view: &dyn View, name: &str) -> Vec<IpNet> {
+pub(in crate::compile) fn peered(view: &dyn View, name: &str) -> Vec<IpNet> {
     let Some(vpc) = view.vpc(name).filter(|vpc| !vpc.spec.vpc_peerings.is_empty()) else { return Vec::new() };
     let links: Vec<_> =
         validate::vpc::peerings(name, &vpc.spec).flatten().flatten().map(|net| net.trunc()).collect();
@@ -62,7 +63,7 @@ pub(super) fn peered(view: &dyn View, name: &str) -> Vec<IpNet> {
 
 /// Limits a match to traffic that is not for a peered VPC. A policy that allowed the rest would override the Vpc's own
 /// `policyRoutes`, which may drop it.
-pub(super) fn outbound(view: &dyn View, vpc: &str, family: Family, matching: &str) -> String {
+pub(in crate::compile) fn outbound(view: &dyn View, vpc: &str, family: Family, matching: &str) -> String {
     let all =
         if family == Family::V4 { IpNet::V4(Ipv4Net::default()) } else { IpNet::V6(Ipv6Net::default()) };
     let rest = net::subtract(all, &peered(view, vpc));
@@ -78,7 +79,7 @@ pub(super) fn outbound(view: &dyn View, vpc: &str, family: Family, matching: &st
 /// Gives one address of a pod in the default VPC a next hop of its own, or drops what it sends to the outside.
 ///
 /// The pod's author chooses that, so it ranks below an administrator's EgressIP that selects the pod.
-pub(super) fn pod(
+pub(in crate::compile) fn pod(
     view: &dyn View,
     pod: &ObjectRef,
     subnet: &str,
@@ -90,7 +91,7 @@ pub(super) fn pod(
     let matching = outbound(view, router, family, &format!("{}.src == {source}", acl::ip(family)));
     let memberships = view.stores().memberships(&pod.namespace, &pod.name);
     let mut owners = memberships.iter().filter_map(|(target, _)| target.owner.as_ref());
-    let has_egress_ip = owners.any(|owner| owner.kind == Kind::EGRESS_IP);
+    let has_egress_ip = owners.any(|owner| owner.kind == Kind::EgressIp);
 
     if hop.is_some() && !has_egress_ip {
         rows::policy(
@@ -131,7 +132,7 @@ pub(super) fn reroute_or_drop(
 }
 
 /// Says in a pod's IP object that its traffic does not leave through its node, and which EIP it has.
-pub(super) fn mark(ip_object: &mut serde_json::Value, eip: Option<&str>) {
+pub(in crate::compile) fn mark(ip_object: &mut serde_json::Value, eip: Option<&str>) {
     let metadata = &mut ip_object["metadata"];
     metadata["labels"][keys::REROUTED_LABEL] = if eip.is_some() { "nat" } else { "gateway" }.into();
     if let Some(eip) = eip {
@@ -143,7 +144,7 @@ pub(super) fn mark(ip_object: &mut serde_json::Value, eip: Option<&str>) {
 ///
 /// A policy with several next hops chooses by the datapath's hash. Before Linux 6.5 that is the socket's, which changes
 /// on a retransmission timeout.
-pub(super) fn spread(matching: &str, hops: &[(&str, IpAddr)]) -> Vec<(String, IpAddr)> {
+pub(in crate::compile) fn spread(matching: &str, hops: &[(&str, IpAddr)]) -> Vec<(String, IpAddr)> {
     if let [(_, only)] = hops {
         return vec![(matching.into(), *only)];
     }

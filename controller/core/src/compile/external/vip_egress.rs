@@ -12,15 +12,21 @@ use std::net::IpAddr;
 use crds::names;
 use crds::net::Family;
 
-use super::acl::{self, FAMILIES};
-use super::rows::{self, RULE_OWNER};
-use super::subnet::gateway;
+use crate::compile::build::acl::{self, FAMILIES};
+use crate::compile::build::rows::{self, RULE_OWNER};
+use crate::compile::subnet::gateway;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Keep, RowKey, Table, VIP_SET};
 use crate::model::projected::{AllocationStatus, SharedUnit, SubnetView};
 
 /// Lets a virtual IP that has a parent pod leave its subnet.
-pub(super) fn add(view: &dyn View, name: &str, subnet: &SubnetView, ip: IpAddr, facts: &mut Facts) {
+pub(in crate::compile) fn add(
+    view: &dyn View,
+    name: &str,
+    subnet: &SubnetView,
+    ip: IpAddr,
+    facts: &mut Facts,
+) {
     if gateway::distributed(view.config(), name, subnet) {
         rows::need(facts, SharedUnit::VipEgress);
         facts.entries.push(rows::address(VIP_SET, ip));
@@ -28,7 +34,7 @@ pub(super) fn add(view: &dyn View, name: &str, subnet: &SubnetView, ip: IpAddr, 
 }
 
 /// The unit of [`SharedUnit::VipEgress`]: the address sets, and a policy for each node and family.
-pub(super) fn compile(view: &dyn View, facts: &mut Facts) {
+pub(in crate::compile) fn compile(view: &dyn View, facts: &mut Facts) {
     for family in FAMILIES {
         rows::root(Table::AddressSet, &rows::address_set(VIP_SET, family).key).ids(&[RULE_OWNER]).add(facts);
     }

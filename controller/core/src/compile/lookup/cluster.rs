@@ -6,8 +6,9 @@ use crds::protected::Role;
 use ipnet::IpNet;
 
 use super::services;
+use crate::compile::build::rows;
+use crate::compile::external::steering;
 use crate::compile::view::View;
-use crate::compile::{rows, steering};
 use crate::model::host_addresses;
 use crate::model::links::Link;
 use crate::model::strings::StringMap;

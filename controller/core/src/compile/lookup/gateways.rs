@@ -7,10 +7,10 @@ use crds::net::Family;
 use ipnet::IpNet;
 use sha2::{Digest, Sha256};
 
-use crate::compile::report::{self, Outcome, invalid};
-use crate::compile::steering::{self, cidrs};
+use crate::compile::build::report::{self, Outcome, invalid};
+use crate::compile::build::{acl, rows};
+use crate::compile::external::steering::{self, cidrs};
 use crate::compile::view::View;
-use crate::compile::{acl, rows};
 use crate::model::compiled::ObjectRef;
 use crate::model::links::Link;
 use crate::model::watched::{DEFAULT_EXTERNAL_SUBNET, Meta, Pod, VpcEgressGateway, VpcNatGateway};

@@ -8,7 +8,7 @@ use crds::net::DualIps;
 use crds::{LbRulePort, keys};
 
 use super::pods;
-use crate::compile::report::{self, Outcome, found, invalid};
+use crate::compile::build::report::{self, Outcome, found, invalid};
 use crate::compile::view::View;
 use crate::model::compiled::{Kind, ObjectRef, RowKey, Table};
 use crate::model::links::{self, Link};
@@ -77,7 +77,7 @@ pub(in crate::compile) fn attached_switches(view: &dyn View, vpc: &str, vips: Du
 }
 
 pub(in crate::compile) fn has_switch(view: &dyn View, subnet: &str) -> bool {
-    view.subnet(subnet).is_some_and(|subnet| subnet.supported && subnet.invalid.is_none() && subnet.is_ovn())
+    view.subnet(subnet).is_some_and(|subnet| subnet.has_switch())
 }
 
 pub(in crate::compile) fn router_vpc(view: &dyn View, object: &RouterLbRule) -> Outcome<Arc<str>> {

@@ -6,9 +6,9 @@ use crds::net;
 use ipnet::IpNet;
 
 use super::routers;
-use crate::compile::report::{self, Outcome, found, invalid, pending};
-use crate::compile::rows;
-use crate::compile::steering;
+use crate::compile::build::report::{self, Outcome, found, invalid, pending};
+use crate::compile::build::rows;
+use crate::compile::external::steering;
 use crate::compile::view::View;
 use crate::model::projected::{Allocation, AllocationStatus};
 use crate::model::watched::Object;

@@ -13,12 +13,13 @@ use std::sync::Arc;
 use crds::names;
 use ovsdb::Value;
 
-use crate::compile::acl::{self, Direction, Rule};
+use crate::compile::build::acl::{self, Direction, Rule};
+use crate::compile::build::report;
+use crate::compile::build::rows::{self, DEFAULT_TIER};
 use crate::compile::revocation;
-use crate::compile::rows::{self, DEFAULT_TIER};
-use crate::compile::service_link::dns;
+use crate::compile::tenants::service_link::dns;
 use crate::compile::view::View;
-use crate::compile::{audit, domain_names, peer_sets, policy, report, security_group};
+use crate::compile::{audit, domain_names, peer_sets, policy, security_group};
 use crate::model::compiled::{Facts, ObjectRef, RowKey, Table};
 use crate::model::cost;
 use crate::model::labels::Labels;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use crds::{SubnetSpec, keys};
 
-use crate::compile::acl::Direction;
 use crate::compile::admin_policy::LAST;
-use crate::compile::rows;
+use crate::compile::build::acl::Direction;
+use crate::compile::build::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, ObjectRef, RowKey, Table};
 use crate::model::watched::PolicySpec;

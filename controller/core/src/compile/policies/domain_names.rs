@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use crds::keys;
 use serde_json::{Value, json};
 
-use crate::compile::acl::{self, Direction, FAMILIES};
+use crate::compile::build::acl::{self, Direction, FAMILIES};
+use crate::compile::build::rows::{self, DEFAULT_TIER};
 use crate::compile::lookup;
-use crate::compile::rows::{self, DEFAULT_TIER};
 use crate::compile::view::View;
 use crate::model::compiled::{Column, Facts, Fields, Gate, Kind, KubeFact, ObjectRef, RowKey, SELECTOR_SET};
 use crate::model::links::{self, Link};
@@ -70,7 +70,7 @@ pub(in crate::compile) fn resolvers(
     policy: &AdminPolicy,
     facts: &mut Facts,
 ) {
-    let Some(resource) = Resource::of(object.kind) else { return };
+    let resource = Resource::of(object.kind);
     let names = policy.spec.domain_names();
     for name in &names {
         let owner = json!({ "apiVersion": resource.api_version, "kind": resource.name, "name": object.name, "uid": policy.meta.uid });
@@ -78,10 +78,10 @@ pub(in crate::compile) fn resolvers(
             json!({ keys::DOMAIN_POLICIES: policy_name(object), keys::FLOW_MARKER: marker(&name.resolver) });
         let mut body = json!({ "metadata": { "ownerReferences": [owner], "annotations": annotations }, "spec": { "name": name.pattern } });
         body["metadata"]["annotations"][keys::APPLIED_HASH] = digest(&body).into();
-        let object = ObjectRef::cluster(Kind::DNS_NAME_RESOLVER, &*name.resolver);
+        let object = ObjectRef::cluster(Kind::DnsNameResolver, &*name.resolver);
         facts.kube.push(KubeFact { object, uid: None, gate: Gate::Now, fields: Fields::Applied(body) });
     }
-    for old in view.stores().linked_objects(Kind::DNS_NAME_RESOLVER, Link::Owner(policy.meta.uid.clone())) {
+    for old in view.stores().linked_objects(Kind::DnsNameResolver, Link::Owner(policy.meta.uid.clone())) {
         if !names.iter().any(|name| *name.resolver == *old.meta().name) {
             rows::kube(facts, &old.reference(), &old.meta().uid, Gate::Now, Fields::Absent);
         }
@@ -101,7 +101,7 @@ pub(in crate::compile) fn addresses(view: &dyn View, resolver: &DnsNameResolver,
 
     let service_cidrs = lookup::services::cidrs(view);
     let Some(owner) = resolver.meta.owners.first() else { return };
-    let is_owner = |kind: &Kind| Resource::of(*kind).is_some_and(|resource| *resource.name == *owner.kind);
+    let is_owner = |kind: &Kind| *Resource::of(*kind).name == *owner.kind;
     if view.config().enable_lb
         && addresses.iter().any(|ip| service_cidrs.iter().any(|cidr| cidr.contains(ip)))
         && let Some(kind) = Kind::ADMIN_POLICIES.into_iter().find(is_owner)

@@ -18,12 +18,13 @@ use crds::net::{self, Family};
 use crds::{keys, names};
 use ovsdb::Value;
 
-use crate::compile::acl::{self, ALL_PORTS, Addresses, Direction, Rule};
-use crate::compile::rows::{self, DEFAULT_TIER};
-use crate::compile::service_link::policy_peers;
-use crate::compile::service_link::shared_ports::{self, Coverage};
+use crate::compile::build::acl::{self, ALL_PORTS, Addresses, Direction, Rule};
+use crate::compile::build::rows::{self, DEFAULT_TIER};
+use crate::compile::tenants::service_link;
+use crate::compile::tenants::service_link::policy_peers;
+use crate::compile::tenants::service_link::shared_ports::{self, Coverage};
 use crate::compile::view::View;
-use crate::compile::{audit, domain_names, meters, peer_sets, policy_gaps, service_link};
+use crate::compile::{audit, domain_names, meters, peer_sets, policy_gaps};
 use crate::model::block_list::{BlockList, SET_SIZE};
 use crate::model::compiled::{EntryFact, EventFact, Facts, Gate, Kind, ObjectRef, RowKey, Table};
 use crate::model::isolation::{OVER_BUDGET, RESTRICTED};
@@ -476,7 +477,7 @@ pub(in crate::compile) fn meter(
     rate: u32,
     facts: &mut Facts,
 ) -> Option<String> {
-    let usual = view.stores().isolation().control_plane_rate;
+    let usual = view.config().isolation.control_plane_rate;
     let (rate, burst) = if rate > 0 { (rate, 1) } else { (usual, usual) };
     let name = (rate > 0).then(|| format!("{}_{}_meter", group.key, direction.column()));
     name.inspect(|name| meters::add(name, rate, burst, facts))

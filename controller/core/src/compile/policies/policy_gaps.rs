@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use crds::keys;
 
+use crate::compile::balancer;
+use crate::compile::build::rows;
 use crate::compile::view::View;
-use crate::compile::{balancer, rows};
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::links::WITHOUT_LOAD_BALANCERS;
 use crate::model::projected::SubnetView;

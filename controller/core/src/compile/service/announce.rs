@@ -8,7 +8,7 @@ use crds::net::DualIps;
 
 use super::Service;
 use super::pools::Pool;
-use crate::compile::layer2;
+use crate::compile::external::layer2;
 use crate::compile::lookup::cluster;
 use crate::model::links::{self, Link};
 use crate::model::strings::digest;

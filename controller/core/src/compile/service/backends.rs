@@ -15,9 +15,10 @@ use std::sync::Arc;
 use crds::{keys, net};
 
 use super::{Backend, Home, Service};
+use crate::compile::build::rows;
 use crate::compile::lookup::pods;
+use crate::compile::tenants::restricted;
 use crate::compile::view::View;
-use crate::compile::{restricted, rows};
 use crate::model::compiled::{Fields, Gate};
 use crate::model::isolation::RESTRICTED;
 use crate::model::projected::SubnetView;

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use super::{Backend, Reach, Service};
-use crate::compile::rows;
+use crate::compile::build::rows;
 use crate::model::isolation::OVER_BUDGET;
 use crate::model::watched::NamedPort;
 

@@ -10,7 +10,7 @@ use crds::net::{DualIps, Family};
 
 use super::Service;
 use super::pools::Pool;
-use crate::compile::layer2;
+use crate::compile::external::layer2;
 
 impl Service<'_> {
     pub(super) fn has_published(&self, ip: IpAddr) -> bool {

@@ -20,7 +20,11 @@ use std::sync::Arc;
 
 use crds::net::{self, Family};
 
-use super::{balancer, cluster_dns, routed, rows};
+use super::balancer;
+use super::build::rows;
+use super::dns::cluster_dns;
+use super::tenants::aliases;
+use super::tenants::routed;
 use crate::compile::lookup::lb_rules;
 use crate::compile::view::View;
 use crate::model::compiled::{EntryFact, Facts, Keep, Kind, ObjectRef, RowKey, Table};
@@ -79,7 +83,7 @@ pub(super) fn compile(view: &dyn View, parsed: &Parsed<ServiceSpec>) -> Facts {
         .flat_map(|ip| spec.ports.iter().map(|port| SocketAddr::new(*ip, port.port)));
     let rule_vips: BTreeSet<SocketAddr> = rule_vips.collect();
     facts.keeps.extend(rule_vips.iter().map(|vip| Keep::Entry(Table::LoadBalancer, vip.to_string().into())));
-    super::aliases::report_stored(view, parsed, &mut facts);
+    aliases::report_stored(view, parsed, &mut facts);
     if spec.cluster_ips.is_empty() {
         return facts;
     }

@@ -11,7 +11,8 @@ use crds::hints;
 
 use super::budget::Served;
 use super::{Backend, Reach, Service};
-use crate::compile::{balancer, rows};
+use crate::compile::balancer;
+use crate::compile::build::rows;
 use crate::model::compiled::{RowKey, Table};
 use crate::model::projected::SharedUnit;
 use crate::model::strings::digest;

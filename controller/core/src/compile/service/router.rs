@@ -8,10 +8,11 @@ use ipnet::IpNet;
 
 use super::announce::NOT_ANNOUNCED;
 use super::{Home, Service, of_family};
+use crate::compile::build::report::{Outcome, invalid};
+use crate::compile::build::{acl, rows};
+use crate::compile::external::nat;
 use crate::compile::lookup::routers;
-use crate::compile::report::{Outcome, invalid};
 use crate::compile::rule_balancer::{Probes, RuleBalancer};
-use crate::compile::{acl, nat, rows};
 use crate::model::compiled::{RowKey, Table};
 use crate::model::cost::ADDRESSES_PER_ACL;
 use crate::model::projected::Allocation;

@@ -21,10 +21,10 @@ use crds::{SubnetSpec, names, net};
 use ipnet::IpNet;
 use ovsdb::Value;
 
-use super::super::acl::{self, Direction};
 use super::super::admin_policy::LAST;
-use super::super::rows::{self, RowBuilder, VLAN_GROUP};
 use super::super::{meters, revocation};
+use crate::compile::build::acl::{self, Direction};
+use crate::compile::build::rows::{self, RowBuilder, VLAN_GROUP};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Keep, RowKey, Table};
 use crate::model::projected::SubnetView;

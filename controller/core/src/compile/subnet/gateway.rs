@@ -7,10 +7,11 @@ use std::sync::Arc;
 use crds::{names, net};
 use ovsdb::Value;
 
-use super::super::{rows, steering};
+use crate::compile::build::rows;
+use crate::compile::external::steering;
 use crate::compile::view::View;
 use crate::model::compiled::{Column, Facts, Gone, Keep, RowKey, Table};
-use crate::model::io::Config;
+use crate::model::config::Config;
 use crate::model::projected::{AllocationStatus, Selecting, SubnetView};
 use crate::model::validate;
 

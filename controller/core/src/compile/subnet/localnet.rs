@@ -7,12 +7,12 @@ use crds::scale::ROUTERS_WITHOUT_BROADCASTS;
 use crds::{SubnetSpec, names, net};
 use ovsdb::Value;
 
-use super::super::rows;
+use crate::compile::build::rows;
 use crate::compile::lookup::routers;
 use crate::compile::view::View;
 use crate::model::compiled::ObjectRef;
 use crate::model::compiled::{Column, Facts, Keep, RowKey, Table};
-use crate::model::io::Config;
+use crate::model::config::Config;
 use crate::model::projected::PodView;
 use crate::model::watched::Node;
 
@@ -20,7 +20,7 @@ use crate::model::watched::Node;
 pub(super) const INVALID_VLAN: &str = "ValidateSubnetVlanFailed";
 
 /// A subnet's place on the physical network.
-pub(crate) struct Segment {
+pub(crate) struct PhysicalNetwork {
     /// The provider network.
     pub(crate) network: Arc<str>,
     /// The VLAN; `None` is untagged.
@@ -28,11 +28,11 @@ pub(crate) struct Segment {
 }
 
 /// Resolves the subnet's Vlan. An external network without one uses the flags.
-pub(crate) fn segment(view: &dyn View, spec: &SubnetSpec) -> Result<Segment, String> {
+pub(crate) fn physical_network(view: &dyn View, spec: &SubnetSpec) -> Result<PhysicalNetwork, String> {
     if spec.vlan.is_empty() {
         let config = view.config();
         let tag = Some(i64::from(config.external_gateway_vlan)).filter(|id| *id != 0);
-        return Ok(Segment { network: config.external_gateway_net.clone(), tag });
+        return Ok(PhysicalNetwork { network: config.external_gateway_net.clone(), tag });
     }
     let name = &spec.vlan;
     let Some(vlan) = view.vlan(name) else {
@@ -51,12 +51,15 @@ pub(crate) fn segment(view: &dyn View, spec: &SubnetSpec) -> Result<Segment, Str
     if !(0..=4095).contains(&vlan.id) {
         return Err(format!("Vlan {name}: id {} is not a valid VLAN ID; use 0 (untagged) to 4095", vlan.id));
     }
-    Ok(Segment { network: vlan.provider.clone(), tag: Some(i64::from(vlan.id)).filter(|id| *id != 0) })
+    Ok(PhysicalNetwork {
+        network: vlan.provider.clone(),
+        tag: Some(i64::from(vlan.id)).filter(|id| *id != 0),
+    })
 }
 
 /// Why the subnet cannot reach its physical network.
 pub(crate) fn network_problem(view: &dyn View, spec: &SubnetSpec) -> Option<String> {
-    segment(view, spec).map_or_else(Some, |Segment { network, .. }| {
+    physical_network(view, spec).map_or_else(Some, |PhysicalNetwork { network, .. }| {
         (!spec.vlan.is_empty() && view.provider_network(&network).is_none())
             .then(|| format!("ProviderNetwork {network} of Vlan {} does not exist; create it", spec.vlan))
     })
@@ -72,7 +75,7 @@ pub(super) fn rows(view: &dyn View, name: &Arc<str>, spec: &SubnetSpec, facts: &
     let external_ids = external_ids(view.config(), name);
     let switch = RowKey::new(Table::LogicalSwitch, name.clone());
     let port = names::localnet_port(name);
-    let Ok(segment) = segment(view, spec) else {
+    let Ok(physical) = physical_network(view, spec) else {
         facts.keeps.push(Keep::Row(RowKey::new(Table::LogicalSwitchPort, port)));
         return;
     };
@@ -87,8 +90,8 @@ pub(super) fn rows(view: &dyn View, name: &Arc<str>, spec: &SubnetSpec, facts: &
     rows::named(Table::LogicalSwitchPort, &port, switch, "ports")
         .whole("type", Value::string("localnet"))
         .whole("addresses", Value::strings(["unknown"]))
-        .whole("tag", Value::optional(segment.tag))
-        .keys("options", [Some(("network_name", &*segment.network)), serving].into_iter().flatten())
+        .whole("tag", Value::optional(physical.tag))
+        .keys("options", [Some(("network_name", &*physical.network)), serving].into_iter().flatten())
         .ids(&ids)
         .add(facts);
 }
@@ -126,11 +129,11 @@ pub(super) fn limit_broadcasts(
 /// Warns about a pod on a node that lacks its provider network.
 pub(crate) fn check_node(
     view: &dyn View,
-    segment: &Segment,
+    physical: &PhysicalNetwork,
     (object, pod): (&ObjectRef, &PodView),
     facts: &mut Facts,
 ) {
-    let (network, label) = (&segment.network, crds::keys::provider_network_key(&segment.network, "ready"));
+    let (network, label) = (&physical.network, crds::keys::provider_network_key(&physical.network, "ready"));
     let node = view.stores().named::<Node>(&pod.node);
     if node.is_some_and(|node| node.meta.labels.get(&label).is_none_or(|ready| &**ready != "true")) {
         let message = format!(

@@ -20,7 +20,10 @@ use crds::routed::is_segment;
 use crds::{keys, names};
 use serde_json::json;
 
-use super::{balancer, capacity, dhcp, meters, report, routed, rows};
+use super::build::accepted_spec;
+use super::build::{report, rows};
+use super::tenants::routed;
+use super::{balancer, capacity, dhcp, meters};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef, Table};
 use crate::model::cost;
@@ -61,7 +64,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
         routed::class::collect_segment(view, name, &mut facts);
     }
     let mut outcome = Outcome::default();
-    if subnet.supported && subnet.invalid.is_none() && subnet.is_ovn() {
+    if subnet.has_switch() {
         outcome.querier = querier::rows(view, name, &subnet, &mut facts);
         let other_config =
             localnet::limit_broadcasts(view, name, &subnet.spec, outcome.querier.config.clone());
@@ -148,7 +151,7 @@ fn object_fields(
 ) {
     let (config, uid) = (view.config(), &subnet.uid);
     finalizer(object, subnet, usage, facts);
-    super::accepted_spec::record(view, object, uid, &subnet.spec, subnet.rejected.is_some(), facts);
+    accepted_spec::record(view, object, uid, &*subnet.spec, subnet.rejected.is_some(), facts);
     // Defaults of the accepted spec would overwrite a rejected edit.
     if !subnet.deleting && subnet.rejected.is_none() {
         rows::kube(facts, object, uid, Gate::Now, Fields::Spec(spec::defaults(config, &object.name, subnet)));

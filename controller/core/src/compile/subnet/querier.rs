@@ -10,7 +10,7 @@ use crds::names;
 use ovsdb::Value;
 use serde_json::json;
 
-use super::super::rows;
+use crate::compile::build::rows;
 use crate::compile::view::View;
 use crate::ipam::mac;
 use crate::model::compiled::{Column, Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};

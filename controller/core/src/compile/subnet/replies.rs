@@ -9,7 +9,7 @@
 use crds::egress::REPLY_MARK;
 use ovsdb::{Atom, Value};
 
-use crate::compile::bandwidth;
+use crate::compile::external::bandwidth;
 use crate::compile::view::View;
 use crate::model::compiled::Facts;
 use crate::model::projected::SubnetView;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::{SubnetSpec, net};
 use serde_json::json;
 
-use crate::model::io::Config;
+use crate::model::config::Config;
 use crate::model::projected::{SubnetView, is_ovn_provider};
 
 /// The desired values of the fields.

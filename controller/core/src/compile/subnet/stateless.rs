@@ -4,9 +4,9 @@
 
 use crds::SubnetSpec;
 
-use crate::compile::acl::{self, Direction, FAMILIES};
 use crate::compile::admin_policy::LAST;
-use crate::compile::rows::{self, STATELESS_GROUP};
+use crate::compile::build::acl::{self, Direction, FAMILIES};
+use crate::compile::build::rows::{self, STATELESS_GROUP};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, ObjectRef, RowKey, Table};
 use crate::model::projected::{Allocation, SubnetView};

@@ -9,13 +9,15 @@ use crds::names;
 use crds::net::{self, DualIps};
 use ovsdb::Value;
 
-use super::super::rows::{self, RowBuilder};
-use super::super::{dhcp, mtu};
+use super::super::dhcp;
 use super::localnet;
+use crate::compile::build::rows::{self, RowBuilder};
+use crate::compile::external::mtu;
+use crate::compile::external::vip_egress;
 use crate::compile::view::View;
 use crate::ipam::mac;
 use crate::model::compiled::{Column, Facts, Keep, RowKey, Table};
-use crate::model::io::Config;
+use crate::model::config::Config;
 use crate::model::projected::{AllocationStatus, Balancer, SubnetView, Usage};
 
 /// The logical switch, with its `other_config` where Weir manages that.
@@ -130,7 +132,7 @@ pub(super) fn vips(view: &dyn View, name: &Arc<str>, subnet: &SubnetView, usage:
             .ids(&[("ls", name)])
             .add(facts);
         if !parents.is_empty() {
-            crate::compile::vip_egress::add(view, name, subnet, ip, facts);
+            vip_egress::add(view, name, subnet, ip, facts);
         }
     }
 }

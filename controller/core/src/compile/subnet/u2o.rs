@@ -9,11 +9,13 @@ use crds::net::{self, DualIps, Family};
 use ipnet::IpNet;
 use ovsdb::Value;
 
-use super::super::{balancer, routes, rows, steering};
+use super::super::{balancer, routes};
 use super::{querier, topology};
+use crate::compile::build::rows;
+use crate::compile::external::steering;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Keep, ObjectRef, RowKey, Table};
-use crate::model::io::Config;
+use crate::model::config::Config;
 use crate::model::projected::{AllocationStatus, SharedUnit, SubnetView};
 
 /// External ids of the router policies and address sets, as Kube-OVN writes them.

@@ -9,16 +9,17 @@ use std::sync::Arc;
 
 use crds::keys;
 
-use super::report::{self, Outcome, invalid};
 use super::service_link::{policy_peers, settings, shared};
-use super::{cluster_dns, rows};
+use crate::compile::build::report::{self, Outcome, invalid};
+use crate::compile::build::rows;
+use crate::compile::dns::cluster_dns;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, ObjectRef};
 use crate::model::isolation::RESTRICTED;
 use crate::model::watched::{Parsed, ServiceSpec, TenantNetworkClass};
 
 /// States the annotation. A namespace has none while the policy's default is right.
-pub(super) fn publish(view: &dyn View, namespace: &ObjectRef, uid: &Arc<str>, facts: &mut Facts) {
+pub(in crate::compile) fn publish(view: &dyn View, namespace: &ObjectRef, uid: &Arc<str>, facts: &mut Facts) {
     let name = &namespace.name;
     let domains = view.stores().is_restricted(name).then(|| allowed(view, name).join(","));
     let domains = domains.filter(|domains| *domains != format!("{name}.svc.{}", cluster_dns::USUAL_DOMAIN));
@@ -34,7 +35,7 @@ pub(super) fn publish(view: &dyn View, namespace: &ObjectRef, uid: &Arc<str>, fa
 }
 
 /// Warns about an alias that an administrator created, or that is older than the restriction or the loss of a grant.
-pub(super) fn report_stored(view: &dyn View, service: &Parsed<ServiceSpec>, facts: &mut Facts) {
+pub(in crate::compile) fn report_stored(view: &dyn View, service: &Parsed<ServiceSpec>, facts: &mut Facts) {
     let namespace = &service.meta.namespace;
     let Some(target) = service.spec.alias.as_deref().map(canonical) else { return };
     if !view.stores().is_restricted(namespace)
@@ -51,7 +52,7 @@ pub(super) fn report_stored(view: &dyn View, service: &Parsed<ServiceSpec>, fact
 }
 
 /// Checks `externalNameDomains`.
-pub(super) fn check(view: &dyn View, class: &TenantNetworkClass) -> Outcome {
+pub(in crate::compile) fn check(view: &dyn View, class: &TenantNetworkClass) -> Outcome {
     class.spec.external_name_domains.iter().try_for_each(|text| listed(view, text).map(drop))
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::report::{Outcome, problem};
+use crate::compile::build::report::{Outcome, problem};
 use crate::compile::view::View;
 use crate::model::compiled::Kind;
 use crate::model::links;
@@ -16,7 +16,7 @@ use crate::stores::COMPETING;
 const EXCEEDED: &str = "QuotaExceeded";
 
 /// Checks that a new object is among those of its namespace that are looked at.
-pub(super) fn competes(view: &dyn View, kind: Kind, own: &Meta) -> Outcome {
+pub(in crate::compile) fn competes(view: &dyn View, kind: Kind, own: &Meta) -> Outcome {
     if view.stores().competes(kind, own) {
         return Ok(());
     }
@@ -24,7 +24,7 @@ pub(super) fn competes(view: &dyn View, kind: Kind, own: &Meta) -> Outcome {
 }
 
 /// Checks that a network may get a Vpc.
-pub(super) fn network(view: &dyn View, class: &TenantNetworkClass, own: &Meta) -> Outcome {
+pub(in crate::compile) fn network(view: &dyn View, class: &TenantNetworkClass, own: &Meta) -> Outcome {
     let holders = holders(view, own, Kind::Vpc, |_| true);
     let networks = view.stores().oldest::<TenantNetwork>(Some(&own.namespace));
     let wanting = networks.iter().filter(|it| it.spec.join.is_empty()).map(|it| &it.meta);
@@ -32,7 +32,7 @@ pub(super) fn network(view: &dyn View, class: &TenantNetworkClass, own: &Meta) -
 }
 
 /// Checks that a network's router or a Service may get an address on the external network.
-pub(super) fn eip(view: &dyn View, class: &TenantNetworkClass, own: &Meta) -> Outcome {
+pub(in crate::compile) fn eip(view: &dyn View, class: &TenantNetworkClass, own: &Meta) -> Outcome {
     let connected =
         |vpc: &Object| matches!(vpc, Object::Vpc(vpc) if !vpc.spec.extra_external_subnets.is_empty());
     let holders = &holders(view, own, Kind::Vpc, connected) | &holders(view, own, Kind::Vip, |_| true);

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use crds::keys;
 
-use super::{rows, vip};
+use crate::compile::build::rows;
 use crate::compile::view::View;
+use crate::compile::vip;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::isolation::{NOT_ADMITTED, OVER_BUDGET, RESTRICTED, has_pod_security};
 use crate::model::port_options::{self, PortVip};
@@ -18,7 +19,7 @@ const BYPASSES: [&str; 4] = [keys::LAYER2_FORWARD, keys::NORTH_GATEWAY, keys::EI
 
 /// The pod without what a restricted namespace may not ask for; `None` in other namespaces. A port in a routed class's
 /// segment stays confined after its namespace has lost the label.
-pub(super) fn confine(
+pub(in crate::compile) fn confine(
     view: &dyn View,
     object: &ObjectRef,
     pod: &PodView,
@@ -52,7 +53,7 @@ pub(super) fn confine(
 }
 
 /// Whether a port passes only its own addresses. Routers and guests in trusted namespaces need others.
-pub(super) fn has_port_security(pod: &PodView) -> bool {
+pub(in crate::compile) fn has_port_security(pod: &PodView) -> bool {
     match port_options::flag(&pod.requests, keys::PORT_SECURITY) {
         Some(annotation) => annotation.unwrap_or(true),
         None => {
@@ -63,7 +64,12 @@ pub(super) fn has_port_security(pod: &PodView) -> bool {
 }
 
 /// Names a pod that Pod Security would refuse, and that no port can confine.
-pub(super) fn check_privilege(view: &dyn View, object: &ObjectRef, pod: &PodView, facts: &mut Facts) {
+pub(in crate::compile) fn check_privilege(
+    view: &dyn View,
+    object: &ObjectRef,
+    pod: &PodView,
+    facts: &mut Facts,
+) {
     if pod.privilege == Privilege::Node && view.stores().is_restricted(&object.namespace) {
         let message =
             "this pod is privileged or on the host network, so it is not isolated; recreate it without that";
@@ -73,7 +79,7 @@ pub(super) fn check_privilege(view: &dyn View, object: &ObjectRef, pod: &PodView
 
 /// Warns about a port in a subnet that its namespace may not use, and says whether it stays. The owner of a
 /// TenantNetwork cannot delete another namespace's pods, so those lose their ports when it stops sharing.
-pub(super) fn check_admitted(
+pub(in crate::compile) fn check_admitted(
     view: &dyn View,
     (object, uid): (&ObjectRef, &Arc<str>),
     (name, subnet): (&Arc<str>, &SubnetView),
@@ -96,7 +102,7 @@ pub(super) fn check_admitted(
 }
 
 /// Reports why a namespace may not use a network, and the effect on one of its objects.
-pub(super) fn report_refusal(
+pub(in crate::compile) fn report_refusal(
     object: &ObjectRef,
     uid: &Arc<str>,
     refusal: &str,
@@ -143,7 +149,12 @@ fn open_vpc(view: &dyn View, namespace: &Arc<str>) -> Option<String> {
 }
 
 /// Warns about the settings of a namespace.
-pub(super) fn check_namespace(view: &dyn View, object: &ObjectRef, uid: &Arc<str>, facts: &mut Facts) {
+pub(in crate::compile) fn check_namespace(
+    view: &dyn View,
+    object: &ObjectRef,
+    uid: &Arc<str>,
+    facts: &mut Facts,
+) {
     let stores = view.stores();
     if let Some(problem) = stores.label_problem(&object.name).or_else(|| missing_network(view, &object.name))
     {

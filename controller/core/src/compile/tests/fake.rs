@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::compile::view::View;
 use crate::model::compiled::RowKey;
-use crate::model::io::Config;
+use crate::model::config::Config;
 use crate::model::projected::{
     Allocation, AllocationStatus, EipView, FailoverState, Interfaces, IpPoolView, NodeGate, NodeView,
     Overlay, PodView, PoolUsage, ProviderView, RetainedView, Selecting, SubnetView, UnitKey, Usage, VipView,
@@ -70,7 +70,7 @@ pub(crate) fn config(families: Families) -> Config {
         lb_prefer_local: false,
         enable_np: true,
         np_lax: false,
-        underlay: crate::model::io::DefaultUnderlay { provider: "provider".into(), ..Default::default() },
+        underlay: crate::model::config::DefaultUnderlay { provider: "provider".into(), ..Default::default() },
         enable_ecmp: false,
         keep_vm_ip: true,
         ls_dnat_mod_dl_dst: true,
@@ -79,6 +79,7 @@ pub(crate) fn config(families: Families) -> Config {
         northd_backoff_ms: 150,
         seed: 1,
         version: "v0.1.0".into(),
+        ..Config::default()
     }
 }
 
@@ -94,7 +95,7 @@ pub(crate) fn default_vpc_spec() -> serde_json::Value {
 
 /// The views of a cluster.
 pub(crate) struct Cluster {
-    pub(crate) config: crate::model::config::Config,
+    pub(crate) config: Config,
     pub(crate) pods: BTreeMap<(Arc<str>, Arc<str>), Arc<PodView>>,
     pub(crate) nodes: BTreeMap<Arc<str>, Arc<NodeView>>,
     pub(crate) subnets: BTreeMap<Arc<str>, Arc<SubnetView>>,
@@ -113,7 +114,7 @@ pub(crate) struct Cluster {
     pub(crate) failover: FailoverState,
     pub(crate) kept: BTreeMap<Arc<str>, Arc<RetainedView>>,
     pub(crate) orphans: BTreeMap<Arc<str>, Arc<str>>,
-    pub(crate) others: BTreeMap<&'static str, Arc<str>>,
+    stores: crate::stores::Stores,
     pub(crate) active: Option<Arc<str>>,
     pub(crate) queriers: bool,
 }
@@ -122,7 +123,7 @@ impl Cluster {
     /// The worked example: node `n-1`, and pod `a-0` in namespace `web`.
     pub(crate) fn worked_example(families: Families) -> Self {
         let mut cluster = Self {
-            config: config(families).into(),
+            config: config(families),
             pods: BTreeMap::new(),
             nodes: BTreeMap::new(),
             subnets: BTreeMap::new(),
@@ -141,7 +142,7 @@ impl Cluster {
             failover: FailoverState::Unknown,
             kept: BTreeMap::new(),
             orphans: BTreeMap::new(),
-            others: [("vlans", "vlan-uid".into()), ("bgp-confs", "bgp-uid".into())].into(),
+            stores: crate::stores::Stores::new(Arc::default()),
             active: None,
             queriers: false,
         };
@@ -289,7 +290,7 @@ impl Cluster {
 }
 
 impl View for Cluster {
-    fn config(&self) -> &crate::model::config::Config {
+    fn config(&self) -> &Config {
         &self.config
     }
     fn pod(&self, namespace: &str, name: &str) -> Option<Arc<PodView>> {
@@ -362,8 +363,17 @@ impl View for Cluster {
     fn orphan_ip(&self, name: &str) -> Option<Arc<str>> {
         self.orphans.get(name).cloned()
     }
-    fn other(&self, plural: &'static str, _: &str, name: &str) -> Option<Arc<str>> {
-        self.others.get(plural).filter(|_| name != "gone").cloned()
+    fn overlays_around(&self, _: &str) -> Arc<Vec<Overlay>> {
+        self.overlays()
+    }
+    fn holder(&self, _: &str, _: std::net::IpAddr) -> Option<Arc<str>> {
+        None
+    }
+    fn pool_of(&self, _: &str, _: std::net::IpAddr) -> Option<Arc<str>> {
+        None
+    }
+    fn stores(&self) -> crate::stores::StoreReader<'_> {
+        self.stores.reader()
     }
     fn machine(&self, _: &str, name: &str) -> Option<Arc<VmView>> {
         self.machines.get(name).cloned()

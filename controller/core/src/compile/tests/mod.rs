@@ -10,7 +10,8 @@ use rstest::rstest;
 
 use self::fake::{Cluster, Families};
 use self::render::render;
-use super::facts_of as compile;
+use super::build::rows;
+use super::compile;
 use crate::model::compiled::{Facts, Fields, Keep, RowKey, Table};
 use crate::model::projected::{AllocationStatus, NodeView, Placement, PodView, UnitKey, VmView};
 
@@ -47,7 +48,6 @@ fn a_unit_without_an_object_has_no_facts() {
         UnitKey::Ip("a-0.web".into()),
         UnitKey::Subnet("gone".into()),
         UnitKey::Vpc("gone".into()),
-        UnitKey::Other("vlans", "".into(), "gone".into()),
     ] {
         assert_eq!(compile(&cluster, &unit), Facts::default(), "{unit:?}");
     }
@@ -124,7 +124,7 @@ fn a_vm_port_is_the_same_for_each_of_its_pods() {
     assert_eq!((&source.rows, &source.members), (&target.rows, &target.members));
     insta::assert_snapshot!(render(&target));
     // With `--keep-vm-ip=false` it is a pod like any other.
-    std::sync::Arc::make_mut(&mut cluster.config.base).keep_vm_ip = false;
+    cluster.config.keep_vm_ip = false;
     assert_eq!(&*compile(&cluster, &pod()).rows[0].row.key, "a-0.web");
 }
 
@@ -172,18 +172,9 @@ fn a_broken_subnet_tears_nothing_down() {
 }
 
 #[test]
-fn unsupported_kinds_are_reported() {
+fn a_vpc_that_mirrors_a_foreign_router_is_ignored() {
     let mut cluster = Cluster::worked_example(Families::V4);
     cluster.add_more();
-    for unit in
-        [UnitKey::Other("vlans", "".into(), "p1".into()), UnitKey::Other("bgp-confs", "".into(), "b1".into())]
-    {
-        let facts = compile(&cluster, &unit);
-        assert!(facts.rows.is_empty() && facts.members.is_empty(), "{unit:?}");
-        assert!(facts.kube.iter().all(|fact| matches!(fact.fields, Fields::Condition { .. })), "{unit:?}");
-        assert!(render(&facts).contains("NotYetSupported"), "{unit:?}");
-    }
-    // A Vpc that mirrors a foreign router is ignored.
     Arc::make_mut(cluster.vpcs.get_mut("vpc-1").expect("vpc")).mirrored = true;
     assert_eq!(compile(&cluster, &UnitKey::Vpc("vpc-1".into())), Facts::default());
 }
@@ -254,7 +245,7 @@ fn a_pod_on_the_join_subnet_is_in_its_nodes_group_only() {
     let allocation = crate::model::projected::Allocation { subnet: "join".into(), ..(*allocation).clone() };
     cluster.allocations.insert("a-0.web".into(), AllocationStatus::Held(Arc::new(allocation)));
     let facts = compile(&cluster, &pod());
-    assert_eq!(facts.members, [super::rows::member("node.n.1", "a-0.web")]);
+    assert_eq!(facts.members, [rows::member("node.n.1", "a-0.web")]);
 }
 
 #[test]
@@ -303,7 +294,7 @@ fn deletion_of_objects() {
 #[test]
 fn flags_that_became_dual_stack_complete_the_subnets() {
     let mut cluster = Cluster::worked_example(Families::V4);
-    std::sync::Arc::make_mut(&mut cluster.config.base).default_cidr = "10.99.0.0/16,fd00:10:16::/112".into();
+    cluster.config.default_cidr = "10.99.0.0/16,fd00:10:16::/112".into();
     let text = render(&compile(&cluster, &UnitKey::Subnet("ovn-default".into())));
     assert!(text.contains(r#"cidrBlock="10.16.0.0/16,fd00:10:16::/112""#), "{text}");
     assert!(text.contains(r#"gateway="10.16.0.1,fd00:10:16::1""#), "{text}");

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::fake::{Cluster, Families};
 use super::render::render;
-use crate::compile::facts_of as compile;
+use crate::compile::compile;
 use crate::model::compiled::{Column, Facts, Keep, Table};
 use crate::model::projected::UnitKey;
 
@@ -305,7 +305,7 @@ fn invalid_entries_are_reported(#[case] spec: Value, #[case] entry: &str, #[case
 #[test]
 fn pods_reach_the_dns_cache_of_their_node() {
     let mut cluster = Cluster::worked_example(Families::Dual);
-    std::sync::Arc::make_mut(&mut cluster.config.base).node_local_dns_ip = "169.254.20.10,fd00::a".into();
+    cluster.config.node_local_dns_ip = "169.254.20.10,fd00::a".into();
     let text = rows_of(&compile(&cluster, &UnitKey::Node("n-1".into())), &[Table::Policy]);
     for line in [
         "ovn-cluster|30000|ip4.src == $node.n.1_ip4 && ip4.dst == 169.254.20.10",

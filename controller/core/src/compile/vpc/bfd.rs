@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crds::{BfdPortStatus, VpcSpec};
 use ovsdb::Value;
 
-use super::super::rows;
+use crate::compile::build::rows;
 use crate::compile::view::View;
 use crate::ipam::mac;
 use crate::model::compiled::{Column, Facts, Keep, RowKey, Table};

@@ -10,8 +10,11 @@ use ovsdb::Value;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use super::super::{bandwidth, mtu, router_addresses, rows, service_link, subnet};
+use super::super::subnet;
 use super::routes::Route;
+use crate::compile::build::rows;
+use crate::compile::external::{bandwidth, mtu, router_addresses};
+use crate::compile::tenants::service_link;
 use crate::compile::view::View;
 use crate::model::compiled::{Column, Facts, Fields, Gate, Keep, Kind, KubeFact, ObjectRef, RowKey, Table};
 use crate::model::projected::{
@@ -305,9 +308,7 @@ fn sessions(view: &dyn View, router: &Arc<str>, name: &Arc<str>, facts: &mut Fac
     }
     let subnets = view.vpc_subnets(router);
     let all: Vec<_> = subnets.iter().filter_map(|name| view.subnet(name)).collect();
-    let served = |subnet: &SubnetView| {
-        subnet.supported && subnet.has_logical_gateway() && subnet.invalid.is_none() && subnet.is_ovn()
-    };
+    let served = |subnet: &SubnetView| subnet.has_switch() && subnet.has_logical_gateway();
     let blocks = |subnet: &SubnetView| net::parse_dual_cidrs(&subnet.spec.cidr_block).unwrap_or_default();
     let (shared, plain): (Vec<_>, Vec<_>) =
         all.iter().filter(|view| served(view)).partition(|view| view.spec.enable_ecmp || config.enable_ecmp);

@@ -16,7 +16,10 @@ use std::sync::Arc;
 use crds::BfdPortStatus;
 use serde_json::json;
 
-use super::{conntrack, rows};
+use super::build::accepted_spec;
+use super::build::rows;
+use super::conntrack;
+use super::tenants::service_link;
 use crate::compile::view::View;
 use crate::model::compiled::{Column, Facts, Fields, Gate, Kind, ObjectRef, Table};
 use crate::model::projected::{Balancer, VpcView};
@@ -76,7 +79,7 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
     if default {
         peerings::bypass_gateways(name, &topology, &routes, &mut facts);
     }
-    super::service_link::compile(view, name, &mut facts);
+    service_link::compile(view, name, &mut facts);
     let bfd = bfd::rows(view, name, &spec, &mut facts, &mut found.invalid);
     if !bfd.name.is_empty() {
         found.notes.push("bfdPort has no effect on stock OVN; a gateway's bfd works without it".into());
@@ -121,7 +124,7 @@ fn status(
     let subnets = view.vpc_subnets(&object.name);
     let used = !subnets.is_empty();
     rows::kube(facts, object, &vpc.uid, Gate::Now, Fields::Finalizer(used || !vpc.deleting));
-    super::accepted_spec::record(view, object, &vpc.uid, &vpc.spec, vpc.rejected.is_some(), facts);
+    accepted_spec::record(view, object, &vpc.uid, &*vpc.spec, vpc.rejected.is_some(), facts);
     let first = if default { &*config.default_ls } else { &*vpc.spec.default_subnet };
     let peers: std::collections::BTreeSet<&str> =
         vpc.spec.vpc_peerings.iter().map(|peering| &*peering.remote_vpc).collect();

@@ -9,9 +9,10 @@ use crds::{VpcSpec, names};
 use ipnet::IpNet;
 use ovsdb::Value;
 
-use super::super::{rows, steering};
 use super::routes::Route;
 use super::topology::{Kind, Topology};
+use crate::compile::build::rows;
+use crate::compile::external::steering;
 use crate::compile::view::View;
 use crate::ipam::mac;
 use crate::model::compiled::{Facts, RowKey, Table};

@@ -3,9 +3,9 @@
 use crds::VpcSpec;
 use ovsdb::Value;
 
-use super::super::rows;
 use super::tables;
 use super::topology::Topology;
+use crate::compile::build::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Keep, RowKey, Table};
 use crate::model::validate;

@@ -17,10 +17,10 @@ use crds::{VpcSpec, net};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use ovsdb::Value;
 
-use super::super::rows;
 use super::external::Outcome;
 use super::tables::RouteTable;
 use super::topology::{Kind, Port, Topology};
+use crate::compile::build::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{self, Column, Facts, Keep, RowKey, Table};
 use crate::model::links::Link;

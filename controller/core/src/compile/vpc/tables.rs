@@ -13,9 +13,9 @@ use crds::net::subtract;
 use ipnet::IpNet;
 use ovsdb::Value;
 
-use super::super::rows;
 use super::routes::Route;
 use super::topology::{Kind, Topology};
+use crate::compile::build::rows;
 use crate::model::compiled::{Facts, RowKey, Table};
 
 /// The lowest priority that works: OVN's own default flow has 0.

@@ -4,8 +4,9 @@
 
 use crds::{VpcSpec, names};
 
+use crate::compile::build::{acl, rows};
+use crate::compile::external::steering;
 use crate::compile::view::View;
-use crate::compile::{acl, rows, steering};
 use crate::model::compiled::{Facts, Kind, RowKey, Table};
 
 /// Their tier and priority, ahead of all policies.

@@ -10,7 +10,7 @@ use crate::model::strings::StringMap;
 
 /// Columns by name, sorted.
 #[derive(Clone, Debug, PartialEq)]
-pub struct ColumnList<C>(Vec<(&'static str, C)>);
+pub(crate) struct ColumnList<C>(Vec<(&'static str, C)>);
 
 impl<C> Default for ColumnList<C> {
     fn default() -> Self {
@@ -24,7 +24,7 @@ impl<C> ColumnList<C> {
     }
 
     /// Sets a column and returns its previous value.
-    pub fn insert(&mut self, name: &'static str, column: C) -> Option<C> {
+    pub(crate) fn insert(&mut self, name: &'static str, column: C) -> Option<C> {
         match self.place(name) {
             Ok(at) => self.0.get_mut(at).map(|(_, slot)| std::mem::replace(slot, column)),
             Err(at) => {
@@ -35,33 +35,33 @@ impl<C> ColumnList<C> {
     }
 
     /// A column.
-    pub fn get(&self, name: &str) -> Option<&C> {
+    pub(crate) fn get(&self, name: &str) -> Option<&C> {
         self.0.get(self.place(name).ok()?).map(|(_, column)| column)
     }
 
     /// A column, to be changed.
-    pub fn get_mut(&mut self, name: &str) -> Option<&mut C> {
+    pub(crate) fn get_mut(&mut self, name: &str) -> Option<&mut C> {
         let at = self.place(name).ok()?;
         self.0.get_mut(at).map(|(_, column)| column)
     }
 
     /// All by name.
-    pub fn iter(&self) -> impl Iterator<Item = (&&'static str, &C)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&&'static str, &C)> {
         self.0.iter().map(|(name, column)| (name, column))
     }
 
     /// All by name, to be changed.
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = (&'static str, &mut C)> {
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&'static str, &mut C)> {
         self.0.iter_mut().map(|(name, column)| (*name, column))
     }
 
     /// All without their names.
-    pub fn values(&self) -> impl Iterator<Item = &C> {
+    pub(crate) fn values(&self) -> impl Iterator<Item = &C> {
         self.0.iter().map(|(_, column)| column)
     }
 
     /// Takes no more memory than needed.
-    pub fn shrink(&mut self) {
+    pub(crate) fn shrink(&mut self) {
         self.0.shrink_to_fit();
     }
 }

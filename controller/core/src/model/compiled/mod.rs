@@ -22,8 +22,8 @@ use crate::model::strings::StringMap;
 pub use crate::model::kinds::Kind;
 use crate::model::resource::Resource;
 pub(crate) use columns::{ColumnList, shared};
-pub use tables::monitored_tables;
-pub(crate) use tables::{MEMBER_COLUMNS, PARENT_COLUMNS, Table};
+pub(crate) use tables::{MEMBER_COLUMNS, PARENT_COLUMNS};
+pub use tables::{Table, monitored_tables};
 
 /// Identity of a row across databases and restarts: table and natural key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -116,7 +116,7 @@ pub(crate) type Columns = ColumnList<Column>;
 
 /// The content of [`Column::Map`].
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct MapColumn {
+pub(crate) struct MapColumn {
     /// These keys have these values.
     pub keys: StringMap,
     /// Keys that are set if absent and otherwise left alone, such as random values.
@@ -242,10 +242,7 @@ impl ObjectRef {
 
 impl fmt::Display for ObjectRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let kind = match self.kind {
-            Kind::Other(plural) if !Kind::EXTENSIONS.contains(&self.kind) => plural,
-            kind => Resource::of(kind).map_or("", |resource| resource.name),
-        };
+        let kind = Resource::of(self.kind).name;
         if self.namespace.is_empty() {
             write!(f, "{kind} {}", self.name)
         } else {
@@ -265,7 +262,7 @@ pub enum Gate {
 
 /// The condition of a node in an object's status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct NodeCondition {
+pub(crate) struct NodeCondition {
     /// The node.
     pub node: Arc<str>,
     /// `True` or `False`.

@@ -4,7 +4,7 @@ macro_rules! tables {
     ($($(#[$doc:meta])* $table:ident = $name:literal [$($column:ident)*];)*) => {
         /// A table of `OVN_Northbound`. A row's natural key is its name unless stated otherwise.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize)]
-        pub(crate) enum Table {
+        pub enum Table {
             $(#[doc = concat!("`", $name, "`.")] $(#[$doc])* $table,)*
         }
 
@@ -13,7 +13,7 @@ macro_rules! tables {
             pub(crate) const ALL: [Table; [$($name),*].len()] = [$(Self::$table),*];
 
             /// The name in the database schema.
-            pub(crate) fn name(self) -> &'static str {
+            pub fn name(self) -> &'static str {
                 match self {
                     $(Self::$table => $name,)*
                 }

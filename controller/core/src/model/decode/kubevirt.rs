@@ -141,13 +141,13 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::model::objects::Object;
+    use crate::model::watched::Object;
 
     fn decode(kind: Kind, mut body: serde_json::Value) -> Object {
         body["metadata"]["uid"] = "u".into();
         body["metadata"]["name"] = "vm-1".into();
         body["metadata"]["namespace"] = "web".into();
-        Decoder::new(kind).object(&body.to_string()).unwrap()
+        Decoder::new(kind).decode(&body.to_string()).unwrap()
     }
 
     #[test]

@@ -25,13 +25,11 @@ use thiserror::Error;
 use crate::model::compiled::Kind;
 use crate::model::resource::Resource;
 use crate::model::strings::Shared;
-use crate::model::update::Decoded;
 use crate::model::validate::fields;
 use crate::model::watched::{
-    Custom, IPTABLES_EIPS, Ip, IpSpec, IptablesEip, Meta, NamedPort, NatAddress, Object, Other, Owner,
-    Parsed, StringMap, VpcNatGateway,
+    Custom, Ip, IpSpec, IptablesEip, Meta, NamedPort, Object, Owner, Parsed, StringMap, VpcNatGateway,
 };
-use wire::{Wire, WireConditions, WireMeta, WireNatStatus, WireUser};
+use wire::{Wire, WireMeta};
 
 /// An object that failed to decode. It is logged, counted and skipped.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
@@ -233,7 +231,7 @@ impl Decoder {
     ///
     /// # Errors
     /// [`BadObject`].
-    pub fn decode(&mut self, json: &str) -> Result<Decoded, BadObject> {
+    pub fn decode(&mut self, json: &str) -> Result<Object, BadObject> {
         let wire: Wire<'_> = serde_json::from_str(json)
             .map_err(|error| BadObject { object: guess_name(json), problem: error.to_string() })?;
         let meta = self.meta(wire.metadata)?;
@@ -242,7 +240,7 @@ impl Decoder {
             namespace => format!("{namespace}/{}", meta.name),
         };
         let raw = Raw { kind: self.kind, object, json, spec: wire.spec, status: wire.status };
-        Object::decode(self, meta, &raw).map(Decoded)
+        Object::decode(self, meta, &raw)
     }
 
     /// Any kubeovn.io kind. An unreadable status counts as empty, since Weir rewrites it.
@@ -252,7 +250,7 @@ impl Decoder {
         T: DeserializeOwned + Default,
     {
         let mut spec: Value = raw.spec()?;
-        crds::spelling::normalize(Resource::of(raw.kind).map_or("", |resource| resource.name), &mut spec);
+        crds::spelling::normalize(Resource::of(raw.kind).name, &mut spec);
         let unknown_fields = fields::unknown(raw.kind, &spec);
         let spec = raw.parse("spec", Some(&spec.to_string()))?;
         let status = raw.status().unwrap_or_default();
@@ -263,7 +261,7 @@ impl Decoder {
     pub(super) fn nat_gateway(&mut self, meta: Meta, raw: &Raw<'_>) -> Result<VpcNatGateway, BadObject> {
         let mut gateway: VpcNatGateway = self.custom(meta, raw)?;
         if fields::misspells(raw.kind, &raw.spec()?, "routeFilters") {
-            let filters = &mut gateway.spec.added.route_filters;
+            let filters = &mut gateway.spec.route_filters;
             filters.import.get_or_insert_default();
             filters.export.get_or_insert_default();
         }
@@ -279,39 +277,10 @@ impl Decoder {
         let spec = IpSpec::new(raw.spec()?, |text| self.share(text));
         Ok(Custom { meta, spec, status: (), unknown_fields: None })
     }
-
-    pub(super) fn other(&mut self, plural: &str, meta: Meta, raw: &Raw<'_>) -> Result<Other, BadObject> {
-        // Only Weir's own conditions matter in the status, so an unreadable one loses nothing.
-        let status: WireConditions = raw.status().unwrap_or_default();
-        let spec: WireUser = raw.spec().unwrap_or_default();
-        Ok(Other {
-            plural: plural.into(),
-            meta,
-            conditions: status.conditions.unwrap_or_default(),
-            ovn_eip: self.optional(spec.ovn_eip),
-            nat_address: if plural == IPTABLES_EIPS { nat_address(raw)? } else { None },
-        })
-    }
 }
 
 fn parsed<S>(spec: S, meta: Meta) -> Parsed<S> {
     Parsed { meta, spec: Arc::new(spec) }
-}
-
-/// The address of an IptablesEIP.
-fn nat_address(raw: &Raw<'_>) -> Result<Option<Arc<NatAddress>>, BadObject> {
-    let spec: crds::IptablesEipSpec = raw.spec()?;
-    // An unreadable status must not make an address that a gateway uses look free.
-    let status: WireNatStatus = raw.status()?;
-    let text = |text: &str| -> Arc<str> { text.trim().into() };
-    let address = NatAddress {
-        subnet: text(&spec.external_subnet),
-        given: text(&status.ip.unwrap_or_default()),
-        v4: text(&spec.v4_ip),
-        v6: text(&spec.v6_ip),
-    };
-    let has = [&address.given, &address.v4, &address.v6].iter().any(|text| !text.is_empty());
-    Ok(has.then(|| Arc::new(address)))
 }
 
 /// The name in a JSON text that does not fit the types, for the log.

@@ -1,12 +1,12 @@
 //! Tests of decoding valid and invalid objects.
 
 use super::*;
-use crate::model::objects::{IPTABLES_EIPS, NadKind, Object};
+use crate::model::watched::{NadKind, Object};
 use rstest::rstest;
 use serde_json::json;
 
 fn decode(kind: Kind, json: serde_json::Value) -> Result<Object, BadObject> {
-    Decoder::new(kind).object(&json.to_string())
+    Decoder::new(kind).decode(&json.to_string())
 }
 
 fn pod_json() -> serde_json::Value {
@@ -83,33 +83,24 @@ fn custom_kinds_decode() {
         matches!(decode(Kind::Vpc, vpc).unwrap(), Object::Vpc(_)),
         "an odd status is no reason to lose a Vpc"
     );
-    let vlan = json!({"metadata": {"name": "v", "uid": "u"}, "spec": 7, "status": {"conditions": 3}});
-    assert!(matches!(decode(Kind::Other("vlans"), vlan).unwrap(), Object::Other("vlans", _)));
 }
 
 #[test]
-fn an_iptables_eip_shows_its_address() {
-    let eip = |spec: serde_json::Value, status: serde_json::Value| {
+fn an_unreadable_iptables_eip_does_not_free_its_address() {
+    let eip = |spec, status| {
         let json = json!({"metadata": {"name": "e", "uid": "u"}, "spec": spec, "status": status});
-        decode(Kind::Other(IPTABLES_EIPS), json).map(|object| match object {
-            Object::Other(_, other) => other.nat_address.clone(),
-            other => panic!("{other:?}"),
-        })
+        decode(Kind::IptablesEip, json)
     };
-    let full = eip(
-        json!({"v4ip": " 172.20.0.2", "v6ip": "fd20::2", "externalSubnet": "wan", "natGwDp": "gw"}),
-        json!({"ip": "172.20.0.2", "conditions": 3}),
-    );
-    let address = full.unwrap().unwrap();
-    let parts = [&address.subnet, &address.given, &address.v4, &address.v6].map(|text| text.to_string());
-    assert_eq!(parts, ["wan", "172.20.0.2", "172.20.0.2", "fd20::2"]);
-    assert_eq!(eip(json!({"externalSubnet": "wan"}), json!(null)).unwrap(), None);
-    // Its last valid version stays, so its address is not considered free.
+
+    let Ok(Object::IptablesEip(valid)) = eip(json!({"v4ip": "172.20.0.2"}), json!({"ip": "172.20.0.2"}))
+    else {
+        panic!()
+    };
+    assert_eq!([&valid.spec.v4_ip, &valid.status.ip], ["172.20.0.2"; 2]);
+
+    // The watch keeps the last valid version.
     assert!(eip(json!({"v4ip": 7}), json!({})).unwrap_err().problem.contains("spec"));
     assert!(eip(json!({}), json!({"ip": []})).unwrap_err().problem.contains("status"));
-    let other = json!({"metadata": {"name": "f", "uid": "u"}, "spec": {"v4ip": "172.20.0.2"}});
-    let Object::Other(_, other) = decode(Kind::Other("iptables-fip-rules"), other).unwrap() else { panic!() };
-    assert_eq!(other.nat_address, None);
 }
 
 #[rstest]
@@ -163,7 +154,7 @@ fn bad_objects_are_named(#[case] kind: Kind, #[case] json: serde_json::Value, #[
 #[test]
 fn pods_share_common_values() {
     let mut decoder = Decoder::new(Kind::Pod);
-    let mut one = || match decoder.object(&pod_json().to_string()).unwrap() {
+    let mut one = || match decoder.decode(&pod_json().to_string()).unwrap() {
         Object::Pod(pod) => pod,
         other => panic!("{other:?}"),
     };

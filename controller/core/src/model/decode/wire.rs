@@ -285,20 +285,6 @@ impl WireNodeStatus {
     }
 }
 
-/// What uses an OvnEip.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub(super) struct WireUser {
-    pub(super) ovn_eip: Option<String>,
-}
-
-/// The status of an IptablesEIP.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(super) struct WireNatStatus {
-    pub(super) ip: Option<String>,
-}
-
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct WireConditions {

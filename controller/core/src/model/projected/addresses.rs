@@ -13,7 +13,7 @@ pub(crate) fn nat_port(name: &str) -> String {
 
 /// The view of an IPPool.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct IpPoolView {
+pub(crate) struct IpPoolView {
     /// UID.
     pub uid: Arc<str>,
     /// Being deleted.
@@ -31,14 +31,14 @@ pub struct IpPoolView {
     /// The first of its addresses that the subnet does not have.
     pub outside: Option<IpAddr>,
     /// Its addresses as the fewest CIDRs, while it has an address set.
-    pub address_set: Option<Vec<Arc<str>>>,
+    pub(crate) address_set: Option<Vec<Arc<str>>>,
     /// Reason and message if the pool is unusable.
     pub invalid: Option<(Arc<str>, Arc<str>)>,
 }
 
 /// Usage of an IPPool, from IPAM.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PoolUsage {
+pub(crate) struct PoolUsage {
     /// Counts and ranges.
     pub usage: Usage,
     /// Some of the ports that have its addresses.
@@ -47,7 +47,7 @@ pub struct PoolUsage {
 
 /// The view of a Vip.
 #[derive(Clone, Debug, PartialEq)]
-pub struct VipView {
+pub(crate) struct VipView {
     /// UID.
     pub uid: Arc<str>,
     /// Being deleted.
@@ -57,11 +57,11 @@ pub struct VipView {
     /// The port name of its allocation.
     pub port: Arc<str>,
     /// Port of the pod that carries its addresses now (annotation `vip`).
-    pub used_by: Option<Arc<str>>,
+    pub(crate) used_by: Option<Arc<str>>,
     /// Its addresses, whether or not a pod uses them.
     pub lease: Option<Arc<Allocation>>,
     /// Ports of the pods that may answer for it (annotation `aaps`), by name, in whatever subnet.
-    pub parents: Arc<Vec<Arc<str>>>,
+    pub(crate) parents: Arc<Vec<Arc<str>>>,
     /// MAC of the router port of its subnet.
     pub router_mac: Option<Arc<str>>,
     /// A message if the spec differs from its immutable addresses.
@@ -70,7 +70,7 @@ pub struct VipView {
 
 /// The type of an OvnEip.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum EipType {
+pub(crate) enum EipType {
     /// NAT rules.
     #[default]
     Nat,
@@ -82,7 +82,7 @@ pub enum EipType {
 
 impl EipType {
     /// Parses `spec.type`.
-    pub fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         match text {
             "" | "nat" => Some(Self::Nat),
             "lrp" => Some(Self::RouterPort),
@@ -92,7 +92,7 @@ impl EipType {
     }
 
     /// As in `status.type`.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Nat => "nat",
             Self::RouterPort => "lrp",
@@ -103,7 +103,7 @@ impl EipType {
 
 /// The view of an OvnEip.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct EipView {
+pub(crate) struct EipView {
     /// UID.
     pub uid: Arc<str>,
     /// Being deleted.
@@ -119,7 +119,7 @@ pub struct EipView {
     /// The Vpc of a router port, derived from its name.
     pub vpc: Option<Arc<str>>,
     /// It was created for that Vpc, or has been used by it.
-    pub made: bool,
+    pub(crate) made: bool,
     /// Its router port is in the database.
     pub row: bool,
     /// NAT rules that use it, as `<plural>/<name>`.
@@ -130,7 +130,7 @@ pub struct EipView {
 
 /// The BFD failover state of a router port in an external network.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum FailoverState {
+pub(crate) enum FailoverState {
     /// Nothing yet.
     #[default]
     Unknown,
@@ -173,7 +173,7 @@ impl Allocation {
 
 /// The state of a port's allocation request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AllocationStatus {
+pub(crate) enum AllocationStatus {
     /// Given.
     Held(Arc<Allocation>),
     /// Failed, with event reason and message.
@@ -188,21 +188,20 @@ pub enum AllocationStatus {
 
 /// Subnet usage for the status, from IPAM.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub struct Usage {
-    pub v4_available: u128,
-    pub v4_using: u128,
-    pub v6_available: u128,
-    pub v6_using: u128,
-    pub v4_available_range: String,
-    pub v4_using_range: String,
-    pub v6_available_range: String,
-    pub v6_using_range: String,
+    pub(crate) v4_available: u128,
+    pub(crate) v4_using: u128,
+    pub(crate) v6_available: u128,
+    pub(crate) v6_using: u128,
+    pub(crate) v4_available_range: String,
+    pub(crate) v4_using_range: String,
+    pub(crate) v6_available_range: String,
+    pub(crate) v6_using_range: String,
     /// Some of the ports that hold addresses, by name; filled in only while the
     /// subnet is being deleted.
     pub holders: Vec<Arc<str>>,
     /// Addresses of `spec.vips` that a port had before they became virtual.
-    pub contested_vips: Vec<(IpAddr, Arc<str>)>,
+    pub(crate) contested_vips: Vec<(IpAddr, Arc<str>)>,
     /// Addresses of `spec.gateway` that a port had before.
-    pub contested_gateways: Vec<(IpAddr, Arc<str>)>,
+    pub(crate) contested_gateways: Vec<(IpAddr, Arc<str>)>,
 }

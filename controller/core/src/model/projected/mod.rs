@@ -16,17 +16,18 @@ use serde::Serialize;
 use crate::model::compiled::{Kind, ObjectRef};
 
 pub(crate) use addresses::nat_port;
-pub use addresses::{
+pub(crate) use addresses::{
     Allocation, AllocationStatus, EipType, EipView, FailoverState, IpPoolView, PoolUsage, Usage, VipView,
 };
 pub(crate) use networks::EXTERNAL_TAKES;
-pub use networks::{
+pub(crate) use networks::{
     NodeGate, Overlay, ProviderFold, ProviderNode, ProviderView, SubnetView, VlanView, VpcView,
     is_ovn_provider,
 };
-pub use shared::Balancer;
+pub(crate) use shared::Balancer;
 pub(crate) use shared::SharedUnit;
-pub use workloads::{INSTANCE, Interface, Interfaces, MACHINE, Placement, RetainedView, VmView};
+pub(crate) use workloads::Interface;
+pub(crate) use workloads::{INSTANCE, Interfaces, MACHINE, Placement, RetainedView, VmView};
 pub(crate) use workloads::{NodeView, PodView};
 
 /// The key of a unit.
@@ -60,8 +61,6 @@ pub(crate) enum UnitKey {
     Vlan(Arc<str>),
     /// A retained port without a pod: its row and IP object.
     Kept(Arc<str>),
-    /// An object of an unimplemented kind: plural, namespace and name.
-    Other(&'static str, Arc<str>, Arc<str>),
     /// An object of any other kind, which the unit reads from the object store.
     Object(ObjectRef),
     /// Rows that exist while another unit needs them. Sorts last, so it compiles after its users.
@@ -85,7 +84,7 @@ impl UnitKey {
             Kind::OvnEip => Self::OvnEip(name),
             Kind::Vlan => Self::Vlan(name),
             Kind::EndpointSlice
-            | Kind::ENDPOINTS
+            | Kind::Endpoints
             | Kind::ServiceCidr
             | Kind::ConfigMap
             | Kind::StatefulSet
@@ -94,9 +93,6 @@ impl UnitKey {
             | Kind::VirtualMachine
             | Kind::VirtualMachineInstance
             | Kind::Migration => return None,
-            Kind::Other(plural) if object.kind.is_unsupported() => {
-                Self::Other(plural, object.namespace.clone(), name)
-            }
             _ => Self::Object(object.clone()),
         })
     }
@@ -118,7 +114,7 @@ impl UnitKey {
                 return Some(ObjectRef::namespaced(Kind::Pod, namespace.clone(), name.clone()));
             }
             Self::Object(object) => return Some(object.clone()),
-            Self::Globals | Self::Other(..) | Self::Shared(_) => return None,
+            Self::Globals | Self::Shared(_) => return None,
         };
         Some(ObjectRef::cluster(kind, name.clone()))
     }
@@ -139,7 +135,6 @@ impl std::fmt::Display for UnitKey {
         match (self.object(), self) {
             (Some(object), _) => object.fmt(formatter),
             (None, Self::Shared(shared)) => shared.fmt(formatter),
-            (None, Self::Other(plural, _, name)) => write!(formatter, "{plural} {name}"),
             (None, _) => formatter.write_str("the global options"),
         }
     }
@@ -147,7 +142,7 @@ impl std::fmt::Display for UnitKey {
 
 /// The owner of a node selector.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Selecting {
+pub(crate) enum Selecting {
     /// The gateway nodes of a centralized subnet.
     Gateways(Arc<str>),
     /// The hosts of a Vpc's BFD port.

@@ -14,7 +14,7 @@ pub(crate) const EXTERNAL_TAKES: &str =
 
 /// The view of a subnet.
 #[derive(Clone, Debug, PartialEq)]
-pub struct SubnetView {
+pub(crate) struct SubnetView {
     /// UID.
     pub uid: Arc<str>,
     /// The last accepted spec, normalised and defaulted; the object's own while `invalid`.
@@ -34,7 +34,7 @@ pub struct SubnetView {
     /// Problems of the spec in effect, which an earlier release accepted.
     pub tolerated: Arc<[Problem]>,
     /// No spec of this object has ever been in effect.
-    pub never_accepted: bool,
+    pub(crate) never_accepted: bool,
     /// The object names another VPC, but stays pinned to this one while it is in use.
     pub stays: bool,
     /// The interim gateway while a port holds the configured gateway address.
@@ -43,8 +43,13 @@ pub struct SubnetView {
 
 impl SubnetView {
     /// The gateway that answers, of each family.
-    pub fn gateway(&self) -> &str {
+    pub(crate) fn gateway(&self) -> &str {
         self.serving.as_deref().unwrap_or(&self.spec.gateway)
+    }
+
+    /// Whether it has a logical switch for pods.
+    pub(crate) fn has_switch(&self) -> bool {
+        self.supported && self.invalid.is_none() && self.is_ovn()
     }
 
     /// Its gateway is a port of the VPC's router, not a router on the physical network.
@@ -63,13 +68,13 @@ impl SubnetView {
     }
 
     /// Whether OVN implements it. For other providers Weir only allocates addresses.
-    pub fn is_ovn(&self) -> bool {
+    pub(crate) fn is_ovn(&self) -> bool {
         is_ovn_provider(&self.spec.provider)
     }
 }
 
 /// `ovn`, or `<nad>.<namespace>.ovn`.
-pub fn is_ovn_provider(provider: &str) -> bool {
+pub(crate) fn is_ovn_provider(provider: &str) -> bool {
     let mut parts = provider.split('.');
     provider == crds::keys::DEFAULT_PROVIDER
         || (parts.clone().count() == 3 && parts.next_back() == Some(crds::keys::DEFAULT_PROVIDER))
@@ -77,7 +82,7 @@ pub fn is_ovn_provider(provider: &str) -> bool {
 
 /// The view of a ProviderNetwork.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct ProviderView {
+pub(crate) struct ProviderView {
     /// UID.
     pub uid: Arc<str>,
     /// Being deleted.
@@ -92,18 +97,18 @@ pub struct ProviderView {
 
 /// The changes that node annotations make to a ProviderNetwork's spec.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct ProviderFold {
+pub(crate) struct ProviderFold {
     /// `excludeNodes`, if it has to change.
-    pub exclude_nodes: Option<Vec<String>>,
+    pub(crate) exclude_nodes: Option<Vec<String>>,
     /// `customInterfaces`, if it has to change.
-    pub custom_interfaces: Option<Vec<crds::CustomInterface>>,
+    pub(crate) custom_interfaces: Option<Vec<crds::CustomInterface>>,
     /// Annotations that the spec already reflects: node, UID and key.
     pub done: Vec<(Arc<str>, Arc<str>, Arc<str>)>,
 }
 
 /// A member node of a ProviderNetwork.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ProviderNode {
+pub(crate) struct ProviderNode {
     /// Name.
     pub name: Arc<str>,
     /// Its label reports the network ready.
@@ -114,7 +119,7 @@ pub struct ProviderNode {
 
 /// The view of a Vlan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct VlanView {
+pub(crate) struct VlanView {
     /// UID.
     pub uid: Arc<str>,
     /// Being deleted.
@@ -131,34 +136,29 @@ pub struct VlanView {
 
 /// The view of a Vpc: what its router depends on.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct VpcView {
+pub(crate) struct VpcView {
     /// UID.
     pub uid: Arc<str>,
     /// Being deleted.
     pub deleting: bool,
     /// It mirrors a router that Weir does not manage (label `vpc_external`), and is ignored.
-    pub mirrored: bool,
+    pub(crate) mirrored: bool,
     /// The last accepted spec.
     pub spec: Arc<crds::VpcSpec>,
     /// Why the object's spec is not the one in effect.
     pub rejected: Option<Arc<str>>,
     /// No spec of this object has ever been in effect, so it has no router.
-    pub never_accepted: bool,
+    pub(crate) never_accepted: bool,
 }
 
 impl VpcView {
-    /// The view of an object.
-    pub fn of(vpc: &crate::model::objects::Vpc) -> Self {
-        Self::new(&vpc.meta, &vpc.spec)
-    }
-
     pub(crate) fn new(meta: &crate::model::watched::Meta, spec: &crds::VpcSpec) -> Self {
         let mirrored = meta.labels.get(crds::keys::VPC_EXTERNAL_LABEL);
         Self {
             uid: meta.uid.clone(),
             deleting: meta.deleting_at.is_some(),
             mirrored: mirrored.is_some_and(|value| &**value == "true"),
-            spec: Arc::new(spec.clone()),
+            spec: Arc::new(crds::AddedFields::without_added(spec.clone())),
             ..Self::default()
         }
     }
@@ -167,15 +167,14 @@ impl VpcView {
 /// The node InternalIPs that private subnets admit. A family is `None` if no such subnet has it, so that node
 /// changes then recompile nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[allow(missing_docs)]
-pub struct NodeGate {
+pub(crate) struct NodeGate {
     pub v4: Option<BTreeSet<Ipv4Addr>>,
     pub v6: Option<BTreeSet<Ipv6Addr>>,
 }
 
 /// A subnet that nodes route for: a served overlay of the default VPC.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Overlay {
+pub(crate) struct Overlay {
     /// Name of the subnet.
     pub name: Arc<str>,
     /// Its blocks.

@@ -83,7 +83,7 @@ impl fmt::Display for SharedUnit {
 
 /// What the VIPs of one `Load_Balancer` row have in common.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
-pub struct Balancer {
+pub(crate) struct Balancer {
     pub(crate) vpc: Arc<str>,
     pub(crate) protocol: Protocol,
     /// Session affinity timeout in seconds.

@@ -40,20 +40,20 @@ impl PodView {
     }
 
     /// The VM that the pod runs, after which its ports are named with `--keep-vm-ip`.
-    pub(crate) fn machine(&self, config: &crate::model::io::Config) -> Option<&Arc<str>> {
+    pub(crate) fn machine(&self, config: &crate::model::config::Config) -> Option<&Arc<str>> {
         let (kind, name) = self.owner.as_ref()?;
         (config.keep_vm_ip && &**kind == INSTANCE).then_some(name)
     }
 }
 
 /// Owner kind of a pod that runs a virtual machine.
-pub const INSTANCE: &str = "VirtualMachineInstance";
+pub(crate) const INSTANCE: &str = "VirtualMachineInstance";
 /// `spec.podType` of a virtual machine's IP objects.
-pub const MACHINE: &str = "VirtualMachine";
+pub(crate) const MACHINE: &str = "VirtualMachine";
 
 /// The chassis on which a port may be bound.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Placement {
+pub(crate) enum Placement {
     /// Wherever its interface is.
     #[default]
     Free,
@@ -65,7 +65,7 @@ pub enum Placement {
 
 /// The view of a VM: its active pod and its migration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct VmView {
+pub(crate) struct VmView {
     /// The pod in which the guest runs. Its annotations configure the ports.
     pub active: Arc<str>,
     /// Where its ports may be bound.
@@ -95,7 +95,7 @@ pub(crate) struct NodeView {
 
 /// A secondary interface of a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Interface {
+pub(crate) struct Interface {
     /// Its provider, which scopes annotations and names.
     pub provider: Arc<str>,
     /// Its port, also the name of its IP object.
@@ -108,7 +108,7 @@ pub struct Interface {
 
 /// The interfaces of a pod that names networks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Interfaces {
+pub(crate) struct Interfaces {
     /// It has the default interface too.
     pub default: bool,
     /// The others.
@@ -121,13 +121,13 @@ pub struct Interfaces {
 
 /// A port without a pod whose address is retained.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RetainedView {
+pub(crate) struct RetainedView {
     /// The pod that it is retained for.
     pub pod: Arc<str>,
     /// Namespace of the pod.
     pub namespace: Arc<str>,
     /// `StatefulSet`, `VirtualMachine` or empty.
-    pub pod_type: Arc<str>,
+    pub(crate) pod_type: Arc<str>,
     /// Node that it was on last.
     pub node: Arc<str>,
     /// A reservation: an IP object that a user created.

@@ -2,8 +2,7 @@
 
 use std::borrow::Cow;
 
-use crds::keys;
-use crds::spec::{LoadBalancerPool, PoolFields};
+use crds::{Allocation, IpPoolSpec, LoadBalancerPool, SubnetSpec, keys};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 
 use super::{Setting, flag, name_list, node_selector};
@@ -46,7 +45,8 @@ impl Modes {
 #[derive(Clone)]
 pub(crate) struct PoolSettings<'a> {
     pub(crate) meta: &'a Meta,
-    fields: Cow<'a, PoolFields>,
+    allocation: Cow<'a, Allocation>,
+    load_balancer: Cow<'a, LoadBalancerPool>,
 }
 
 impl<'a> PoolSettings<'a> {
@@ -60,26 +60,32 @@ impl<'a> PoolSettings<'a> {
     }
 
     pub(crate) fn of_subnet(subnet: &'a Subnet, rejected: bool) -> Self {
-        let fields = if rejected {
-            Cow::Owned(accepted::added(subnet.status.accepted_spec.as_ref()))
-        } else {
-            Cow::Borrowed(&subnet.spec.added)
-        };
-        Self { meta: &subnet.meta, fields }
+        if rejected {
+            let accepted: SubnetSpec = accepted::added(subnet.status.accepted_spec.as_ref());
+            return Self::owned(&subnet.meta, accepted.allocation, accepted.load_balancer);
+        }
+        Self::borrowed(&subnet.meta, &subnet.spec.allocation, &subnet.spec.load_balancer)
     }
 
     pub(crate) fn of_pool(pool: &'a IpPool, rejected: bool) -> Self {
-        let fields = if rejected {
-            Cow::Owned(accepted::added(pool.status.accepted_spec.as_ref()))
-        } else {
-            Cow::Borrowed(&pool.spec.added)
-        };
-        Self { meta: &pool.meta, fields }
+        if rejected {
+            let accepted: IpPoolSpec = accepted::added(pool.status.accepted_spec.as_ref());
+            return Self::owned(&pool.meta, accepted.allocation, accepted.load_balancer);
+        }
+        Self::borrowed(&pool.meta, &pool.spec.allocation, &pool.spec.load_balancer)
     }
 
     /// The Vip of a Service records the settings of its pool in annotations.
     pub(crate) fn of_annotations(meta: &'a Meta) -> Self {
-        Self { meta, fields: Cow::default() }
+        Self::owned(meta, Allocation::default(), LoadBalancerPool::default())
+    }
+
+    fn owned(meta: &'a Meta, allocation: Allocation, load_balancer: LoadBalancerPool) -> Self {
+        Self { meta, allocation: Cow::Owned(allocation), load_balancer: Cow::Owned(load_balancer) }
+    }
+
+    fn borrowed(meta: &'a Meta, allocation: &'a Allocation, load_balancer: &'a LoadBalancerPool) -> Self {
+        Self { meta, allocation: Cow::Borrowed(allocation), load_balancer: Cow::Borrowed(load_balancer) }
     }
 
     /// Whether the current or the accepted spec makes the object a pool for LoadBalancer Services.
@@ -89,19 +95,19 @@ impl<'a> PoolSettings<'a> {
     }
 
     pub(crate) fn modes(&self) -> Setting<Modes> {
-        let field = self.fields.load_balancer.modes.as_deref();
+        let field = self.load_balancer.modes.as_deref();
         Setting::list(self.meta, ("loadBalancer.modes", keys::LOAD_BALANCER), field, Modes::parse)
     }
 
     /// Whether `loadBalancer` has other settings, but no modes in either form.
     pub(crate) fn lacks_modes(&self) -> bool {
-        let pool = &self.fields.load_balancer;
+        let pool = &*self.load_balancer;
         let admits_nobody = pool.namespaces.as_ref().is_some_and(Vec::is_empty);
         *pool != LoadBalancerPool::default() && !admits_nobody && self.modes().get().is_none()
     }
 
     pub(crate) fn namespaces(&self) -> Setting<Vec<String>> {
-        let field = self.fields.load_balancer.namespaces.as_deref();
+        let field = self.load_balancer.namespaces.as_deref();
         name_list(self.meta, ("loadBalancer.namespaces", keys::GRANTED_NAMESPACES), field)
     }
 
@@ -109,25 +115,21 @@ impl<'a> PoolSettings<'a> {
         let key = keys::LOAD_BALANCER_INTERFACE;
         Setting {
             names: ("loadBalancer.interface", key),
-            field: self.fields.load_balancer.interface.clone().map(Ok),
+            field: self.load_balancer.interface.clone().map(Ok),
             annotation: self.meta.annotations.get(key).map(|name| Ok(name.trim().to_owned())),
         }
     }
 
     pub(crate) fn closed(&self) -> Setting<bool> {
-        flag(self.meta, ("allocation.closed", keys::CLOSED), self.fields.allocation.closed)
+        flag(self.meta, ("allocation.closed", keys::CLOSED), self.allocation.closed)
     }
 
     fn auto_assign(&self) -> Setting<bool> {
-        flag(
-            self.meta,
-            ("loadBalancer.autoAssign", keys::LOAD_BALANCER_AUTO),
-            self.fields.load_balancer.auto_assign,
-        )
+        flag(self.meta, ("loadBalancer.autoAssign", keys::LOAD_BALANCER_AUTO), self.load_balancer.auto_assign)
     }
 
     pub(crate) fn nodes(&self) -> Setting<Vec<LabelSelectorRequirement>> {
-        node_selector(self.meta, "allocation.nodeSelector", self.fields.allocation.node_selector.as_ref())
+        node_selector(self.meta, "allocation.nodeSelector", self.allocation.node_selector.as_ref())
     }
 
     /// A value that cannot be read closes the pool too.
@@ -141,7 +143,7 @@ impl<'a> PoolSettings<'a> {
     }
 
     pub(crate) fn shares_across_namespaces(&self) -> bool {
-        self.fields.load_balancer.share_across_namespaces == Some(true)
+        self.load_balancer.share_across_namespaces == Some(true)
     }
 
     /// A selector that cannot be read selects no node.

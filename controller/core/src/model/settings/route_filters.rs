@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
+use crds::RouteFilters;
 use crds::keys;
-use crds::spec::RouteFilters;
 use ipnet::IpNet;
 
 use super::Setting;

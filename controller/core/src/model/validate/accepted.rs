@@ -5,12 +5,13 @@
 
 use std::sync::Arc;
 
-use crate::model::objects::Subnet;
+use crds::AddedFields;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use crate::model::strings::digest;
+use crate::model::watched::Subnet;
 
 /// The most bytes of JSON in a list that is copied.
 const MAX_LIST: usize = 64 << 10;
@@ -49,17 +50,17 @@ pub(crate) fn restore<S: Serialize + DeserializeOwned>(record: &Value, current: 
     serde_json::from_value(fields.into()).ok()
 }
 
-/// The fields of [`crds::spec`] in a record.
-pub(crate) fn added<A: DeserializeOwned + Default>(record: Option<&Value>) -> A {
-    record.and_then(|record| A::deserialize(record).ok()).unwrap_or_default()
+/// A spec with only the fields of a record that Weir adds to Kube-OVN's.
+pub(crate) fn added<S: AddedFields + DeserializeOwned>(record: Option<&Value>) -> S {
+    record.and_then(|record| S::deserialize(record).ok()).unwrap_or_default().only_added()
 }
 
-/// Whether two records agree in those fields.
-pub(crate) fn same_added<A: DeserializeOwned + Default + PartialEq>(
+/// Whether two records agree in the added fields.
+pub(crate) fn same_added<S: AddedFields + DeserializeOwned + PartialEq>(
     a: &Option<Value>,
     b: &Option<Value>,
 ) -> bool {
-    added::<A>(a.as_ref()) == added::<A>(b.as_ref())
+    a == b || added::<S>(a.as_ref()) == added::<S>(b.as_ref())
 }
 
 /// The subnet with its accepted spec, which metrics and gateway probes follow.

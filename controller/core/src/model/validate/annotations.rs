@@ -40,9 +40,9 @@ const SETTINGS: &[(&str, &[Kind])] = {
         ("load_balancer_sharing_key", &[Service]),
         ("service_health_check", &[SwitchLbRule, RouterLbRule, Service]),
         ("bgp", &[Subnet, Pod, Service, IptablesEip, OvnEip]),
-        ("bgp_export bgp_import", &[Kind::BGP_CONF, VpcNatGateway]),
-        ("vpc", &[Kind::BGP_CONF, Kind::EVPN_CONF, Service, SwitchLbRule, RouterLbRule, Vip]),
-        ("node_selector", &[Subnet, IpPool, Kind::BGP_CONF]),
+        ("bgp_export bgp_import", &[Kind::BgpConf, VpcNatGateway]),
+        ("vpc", &[Kind::BgpConf, Kind::EvpnConf, Service, SwitchLbRule, RouterLbRule, Vip]),
+        ("node_selector", &[Subnet, IpPool, Kind::BgpConf]),
         ("closed load_balancer_auto", &[Subnet, IpPool]),
         ("load_balancer load_balancer_interface", &[Subnet, IpPool, Vip]),
         ("namespaces", &[Subnet, IpPool, SecurityGroup]),
@@ -82,8 +82,8 @@ fn warning(kind: Kind, name: &str) -> Option<String> {
         Some(Some(kinds)) if kinds.contains(&kind) => return None,
         Some(Some([])) => "it is a label".to_owned(),
         Some(Some(kinds)) => {
-            let kinds = kinds.iter().filter_map(|kind| Some(Resource::of(*kind)?.name));
-            format!("it applies only to {}", Vec::from_iter(kinds).join(", "))
+            let kinds: Vec<_> = kinds.iter().map(|kind| Resource::of(*kind).name).collect();
+            format!("it applies only to {}", kinds.join(", "))
         }
         None => "it is unknown".to_owned(),
     };
@@ -102,12 +102,12 @@ mod tests {
     use super::*;
 
     #[rstest]
-    #[case(Kind::BGP_CONF, "bgp-import", "/bgp_import?")]
+    #[case(Kind::BgpConf, "bgp-import", "/bgp_import?")]
     #[case(Kind::IpPool, "load-balancer", "/load_balancer?")]
     #[case(Kind::IpPool, "load-balancer-auto", "/load_balancer_auto?")]
     #[case(Kind::Service, "load-balancer-ips", "/load_balancer_ips?")]
     #[case(Kind::Service, "load_balancer_ip", "/load_balancer_ips?")]
-    #[case(Kind::HOST_FIREWALL, "audit", "spec.audit?")]
+    #[case(Kind::HostFirewall, "audit", "spec.audit?")]
     #[case(Kind::Namespace, "isolation", "is a label")]
     #[case(Kind::Service, "security_groups", "only to Pod")]
     fn a_warning_names_the_likely_intent(#[case] kind: Kind, #[case] name: &str, #[case] words: &str) {

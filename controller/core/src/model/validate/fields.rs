@@ -10,7 +10,7 @@ use crate::model::compiled::Kind;
 
 /// The schemas of specs, by plural name.
 static SCHEMAS: LazyLock<BTreeMap<&str, Value>> =
-    LazyLock::new(|| crds::schema::all().iter().map(|it| (it.info.plural, it.spec.to_json())).collect());
+    LazyLock::new(|| crds::KINDS.iter().map(|kind| (kind.plural, kind.spec_schema())).collect());
 
 /// A warning about the unknown fields of a spec.
 pub(crate) fn unknown(kind: Kind, spec: &Value) -> Option<String> {

@@ -26,7 +26,7 @@ const MAX_TEXT: usize = 600;
 
 /// One thing that is wrong with a spec.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Problem {
+pub(crate) struct Problem {
     /// The list and index of the entry, if it is about one.
     entry: Option<(&'static str, usize)>,
     text: String,

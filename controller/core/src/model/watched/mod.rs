@@ -9,21 +9,22 @@ mod tenants;
 use std::sync::Arc;
 
 use crds::keys;
-use crds::spec::{BgpConfFields, EvpnConfFields, Extended, PoolFields, VpcFields};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::model::compiled::ObjectRef;
-pub(crate) use crate::model::kinds::Object;
-pub use crate::model::strings::StringMap;
+pub use crate::model::kinds::Object;
+pub(crate) use crate::model::kinds::custom::*;
+pub(crate) use crate::model::strings::StringMap;
 use crate::model::validate::accepted::same_added;
-pub use admin_policy::AdminPolicy;
+pub(crate) use admin_policy::AdminPolicy;
 pub(crate) use admin_policy::{Action, AdminRule, AdminSpec, RANKS};
 pub(crate) use payload::Payload;
-pub use policy::PolicySpec;
+pub(crate) use policy::PolicySpec;
 pub(crate) use policy::{DomainName, Peer, PolicyRule, Ports};
+pub use service::Endpoints;
 pub(crate) use service::{ASSIGNED_ADDRESSES, Endpoint, Ingress, LoadBalancer};
-pub use service::{Endpoints, NamedPort, Protocol, ServiceSpec};
+pub(crate) use service::{NamedPort, Protocol, ServiceSpec};
 pub use tenants::*;
 
 /// Metadata common to all kinds.
@@ -125,7 +126,6 @@ pub fn fingerprint(meta: &Meta) -> u64 {
 
 /// An owner reference.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[allow(missing_docs)]
 pub struct Owner {
     pub api_version: Arc<str>,
     pub kind: Arc<str>,
@@ -135,7 +135,7 @@ pub struct Owner {
 
 /// A pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Pod {
+pub struct Pod {
     /// Metadata.
     pub(crate) meta: Meta,
     /// `spec.nodeName`, empty until scheduled.
@@ -181,7 +181,7 @@ pub(crate) enum Privilege {
 
 /// A node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Node {
+pub struct Node {
     /// Metadata.
     pub(crate) meta: Meta,
     /// InternalIP addresses, in order.
@@ -190,7 +190,7 @@ pub(crate) struct Node {
     #[serde(default)]
     pub(crate) external_ips: Vec<Arc<str>>,
     /// Condition Ready is True.
-    pub(crate) ready: bool,
+    pub ready: bool,
     /// Condition NetworkUnavailable is True.
     #[serde(default)]
     pub(crate) network_unavailable: bool,
@@ -234,16 +234,15 @@ pub struct Parsed<S> {
 }
 
 /// Subnet.
-pub(crate) type Subnet = Custom<Extended<crds::SubnetSpec, PoolFields>, crds::SubnetStatus>;
+pub type Subnet = Custom<crds::SubnetSpec, crds::SubnetStatus>;
 /// Vpc.
-pub(crate) type Vpc = Custom<Extended<crds::VpcSpec, VpcFields>, crds::VpcStatus>;
+pub(crate) type Vpc = Custom<crds::VpcSpec, crds::VpcStatus>;
 /// IP (it has no status).
 pub type Ip = Custom<IpSpec, ()>;
 
 /// The spec of an IP. There is one per pod, so unlike `crds::IpSpec` it shares its strings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "crds::IpSpec", from = "crds::IpSpec")]
-#[allow(missing_docs)]
 pub struct IpSpec {
     pub pod_name: Arc<str>,
     pub namespace: Arc<str>,
@@ -253,19 +252,18 @@ pub struct IpSpec {
     pub v4_ip_address: Arc<str>,
     pub v6_ip_address: Arc<str>,
     pub mac_address: Arc<str>,
-    pub pod_type: Arc<str>,
+    pub(crate) pod_type: Arc<str>,
     /// What few have.
-    pub rest: Option<Arc<IpRest>>,
+    pub(crate) rest: Option<Arc<IpRest>>,
 }
 
 /// Rarely used fields of an IP.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[allow(missing_docs)]
-pub struct IpRest {
-    pub attach_subnets: Vec<String>,
-    pub attach_ips: Vec<String>,
-    pub attach_macs: Vec<String>,
-    pub container_id: String,
+pub(crate) struct IpRest {
+    pub(crate) attach_subnets: Vec<String>,
+    pub(crate) attach_ips: Vec<String>,
+    pub(crate) attach_macs: Vec<String>,
+    pub(crate) container_id: String,
 }
 
 impl IpSpec {
@@ -327,24 +325,16 @@ impl From<IpSpec> for crds::IpSpec {
 }
 
 /// IPPool.
-pub(crate) type IpPool = Custom<Extended<crds::IpPoolSpec, PoolFields>, crds::IpPoolStatus>;
+pub(crate) type IpPool = Custom<crds::IpPoolSpec, crds::IpPoolStatus>;
 /// Vip.
 pub type Vip = Custom<crds::VipSpec, crds::VipStatus>;
 /// ProviderNetwork.
 pub type ProviderNetwork = Custom<crds::ProviderNetworkSpec, crds::ProviderNetworkStatus>;
 
 /// OvnEip.
-pub(crate) type OvnEip = Custom<Extended<crds::OvnEipSpec, crds::spec::OvnEipFields>, crds::OvnEipStatus>;
+pub(crate) type OvnEip = Custom<crds::OvnEipSpec, crds::OvnEipStatus>;
 /// Vlan.
 pub type Vlan = Custom<crds::VlanSpec, crds::VlanStatus>;
-
-pub(crate) type TenantNetwork = Custom<crds::TenantNetworkSpec, crds::TenantNetworkStatus>;
-pub(crate) type TenantNetworkClass = Custom<crds::TenantNetworkClassSpec, crds::TenantNetworkClassStatus>;
-pub(crate) type DnsNameResolver = Custom<crds::DnsNameResolverSpec, crds::DnsNameResolverStatus>;
-pub(crate) type EgressIp = Custom<crds::EgressIpSpec, crds::EgressIpStatus>;
-pub(crate) type HostFirewall = Custom<crds::HostFirewallSpec, crds::HostFirewallStatus>;
-pub(crate) type BgpConf = Custom<Extended<crds::BgpConfSpec, BgpConfFields>, crds::NoStatus>;
-pub(crate) type EvpnConf = Custom<Extended<crds::EvpnConfSpec, EvpnConfFields>, crds::NoStatus>;
 
 /// The replica counts and template annotations of a StatefulSet or Deployment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -356,7 +346,7 @@ pub struct Workload {
     /// `spec.ordinals.start` of a StatefulSet.
     pub start: u64,
     /// Pods that a rollout may start above `replicas`.
-    pub surge: u64,
+    pub(crate) surge: u64,
     /// Pods that a rollout may take away before new ones are there.
     pub unavailable: u64,
     /// Annotations of the pod template that Weir reads.
@@ -368,7 +358,7 @@ pub struct Workload {
 
 /// Weir's role in a NetworkAttachmentDefinition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum NadKind {
+pub(crate) enum NadKind {
     /// An OVN port that Weir's CNI plugs.
     Ovn,
     /// Another CNI's interface with an address from Weir's IPAM.
@@ -384,12 +374,12 @@ pub struct Nad {
     /// Metadata.
     pub meta: Meta,
     /// Derived from its CNI configuration.
-    pub kind: NadKind,
+    pub(crate) kind: NadKind,
 }
 
 /// A VirtualMachine or VirtualMachineInstance of KubeVirt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Vm {
+pub struct Vm {
     /// Metadata.
     pub(crate) meta: Meta,
     /// `status.nodeName` of an instance: where the VM runs.
@@ -415,46 +405,15 @@ pub struct Migration {
     pub source: Arc<str>,
 }
 
-/// An object of a kind that Weir does not implement.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Other {
-    /// Plural name of the kind.
-    pub plural: Arc<str>,
-    /// Metadata.
-    pub meta: Meta,
-    /// `status.conditions` as it is.
-    pub conditions: Vec<crds::Condition>,
-    /// `spec.ovnEip` of kinds that use an OvnEip, else empty.
-    pub ovn_eip: Arc<str>,
-    /// The address of an IptablesEIP, if it has one.
-    pub nat_address: Option<Arc<NatAddress>>,
-}
-
-/// Plural name of IptablesEIPs.
-pub const IPTABLES_EIPS: &str = <crds::IptablesEip as crds::Kind>::INFO.plural;
-
-/// The unparsed address fields of an IptablesEIP.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NatAddress {
-    /// `spec.externalSubnet`, empty for the default one.
-    pub subnet: Arc<str>,
-    /// `status.ip`, which its gateway uses.
-    pub given: Arc<str>,
-    /// `spec.v4ip`.
-    pub v4: Arc<str>,
-    /// `spec.v6ip`.
-    pub v6: Arc<str>,
-}
-
 impl Object {
     /// The object's metadata.
-    pub(crate) fn meta(&self) -> &Meta {
+    pub fn meta(&self) -> &Meta {
         self.payload().meta()
     }
 
     /// Shares unchanged strings with the previous version, which the indexes still hold. Only for pods and
     /// IPs, which are numerous.
-    pub(crate) fn share_with(&mut self, old: &Self) {
+    pub fn share_with(&mut self, old: &Self) {
         let old = old.meta();
         let new = match self {
             Self::Pod(pod) => Arc::get_mut(pod).map(|pod| &mut pod.meta),
@@ -475,20 +434,20 @@ impl Object {
             (Self::TenantNetwork(a), Self::TenantNetwork(b)) => a.status == b.status,
             (Self::EgressIp(a), Self::EgressIp(b)) => a.status.accepted_spec == b.status.accepted_spec,
             (Self::Subnet(a), Self::Subnet(b)) => {
-                same_added::<PoolFields>(&a.status.accepted_spec, &b.status.accepted_spec)
+                same_added::<crds::SubnetSpec>(&a.status.accepted_spec, &b.status.accepted_spec)
             }
             (Self::Vpc(a), Self::Vpc(b)) => {
-                same_added::<VpcFields>(&a.status.accepted_spec, &b.status.accepted_spec)
+                same_added::<crds::VpcSpec>(&a.status.accepted_spec, &b.status.accepted_spec)
             }
             (Self::IpPool(a), Self::IpPool(b)) => {
-                same_added::<PoolFields>(&a.status.accepted_spec, &b.status.accepted_spec)
+                same_added::<crds::IpPoolSpec>(&a.status.accepted_spec, &b.status.accepted_spec)
             }
             _ => true,
         }
     }
 
     /// A reference to it.
-    pub(crate) fn reference(&self) -> ObjectRef {
+    pub fn reference(&self) -> ObjectRef {
         let meta = self.meta();
         ObjectRef { kind: self.kind(), namespace: meta.namespace.clone(), name: meta.name.clone() }
     }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::{Custom, Meta, Migration, Nad, Namespace, Node, Other, Parsed, Pod, Vm, Workload};
+use super::{Custom, Meta, Migration, Nad, Namespace, Node, Parsed, Pod, Vm, Workload};
 
 /// The behaviour that all kinds share.
 pub(crate) trait Payload {
@@ -84,15 +84,5 @@ impl<S: PartialEq + Serialize, T: Serialize> Payload for Custom<S, T> {
 
     fn unknown_fields(&self) -> Option<&Arc<str>> {
         self.unknown_fields.as_ref()
-    }
-}
-
-impl Payload for Other {
-    fn meta(&self) -> &Meta {
-        &self.meta
-    }
-
-    fn content(&self) -> [Option<Value>; 2] {
-        [None, Some(json!({ "conditions": self.conditions }))]
     }
 }

@@ -15,8 +15,7 @@ pub(crate) const ASSIGNED_ADDRESSES: &str = "ovn.kubernetes.io/load_balancer_ass
 /// A transport protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
-#[allow(missing_docs)]
-pub enum Protocol {
+pub(crate) enum Protocol {
     #[default]
     Tcp,
     Udp,
@@ -45,7 +44,7 @@ impl Protocol {
 /// A port of a container, a Service or an EndpointSlice.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
-pub struct NamedPort {
+pub(crate) struct NamedPort {
     pub(crate) name: Arc<str>,
     pub(crate) protocol: Protocol,
     #[serde(alias = "containerPort")]

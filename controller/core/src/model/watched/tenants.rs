@@ -2,43 +2,36 @@
 
 use std::collections::BTreeMap;
 
-use crds::spec::Extended;
-
 use super::{Custom, Parsed};
 
 /// See [`crds::SecurityGroup`].
-pub(crate) type SecurityGroup =
-    Custom<Extended<crds::SecurityGroupSpec, crds::spec::SecurityGroupFields>, crds::SecurityGroupStatus>;
+pub(crate) type SecurityGroup = Custom<crds::SecurityGroupSpec, crds::SecurityGroupStatus>;
 /// See [`crds::SwitchLbRule`].
-pub type SwitchLbRule = Custom<crds::SwitchLbRuleSpec, crds::LbRuleStatus>;
+pub(crate) type SwitchLbRule = Custom<crds::SwitchLbRuleSpec, crds::LbRuleStatus>;
 /// See [`crds::RouterLbRule`].
-pub type RouterLbRule = Custom<crds::RouterLbRuleSpec, crds::LbRuleStatus>;
+pub(crate) type RouterLbRule = Custom<crds::RouterLbRuleSpec, crds::LbRuleStatus>;
 /// See [`crds::VpcDns`].
-pub type VpcDns = Custom<crds::VpcDnsSpec, crds::VpcDnsStatus>;
+pub(crate) type VpcDns = Custom<crds::VpcDnsSpec, crds::VpcDnsStatus>;
 /// See [`crds::OvnFip`].
-pub type OvnFip = Custom<crds::OvnFipSpec, crds::OvnFipStatus>;
+pub(crate) type OvnFip = Custom<crds::OvnFipSpec, crds::OvnFipStatus>;
 /// See [`crds::OvnSnatRule`].
-pub type OvnSnatRule = Custom<crds::OvnSnatRuleSpec, crds::OvnSnatRuleStatus>;
+pub(crate) type OvnSnatRule = Custom<crds::OvnSnatRuleSpec, crds::OvnSnatRuleStatus>;
 /// See [`crds::OvnDnatRule`].
-pub type OvnDnatRule = Custom<crds::OvnDnatRuleSpec, crds::OvnDnatRuleStatus>;
+pub(crate) type OvnDnatRule = Custom<crds::OvnDnatRuleSpec, crds::OvnDnatRuleStatus>;
 /// See [`crds::VpcNatGateway`].
-pub(crate) type VpcNatGateway =
-    Custom<Extended<crds::VpcNatGatewaySpec, crds::spec::NatGatewayFields>, crds::VpcNatGatewayStatus>;
+pub(crate) type VpcNatGateway = Custom<crds::VpcNatGatewaySpec, crds::VpcNatGatewayStatus>;
 /// See [`crds::IptablesEip`].
-pub type IptablesEip = Custom<crds::IptablesEipSpec, crds::IptablesEipStatus>;
+pub(crate) type IptablesEip = Custom<crds::IptablesEipSpec, crds::IptablesEipStatus>;
 /// See [`crds::IptablesFipRule`].
-pub type IptablesFipRule = Custom<crds::IptablesFipRuleSpec, crds::IptablesFipRuleStatus>;
+pub(crate) type IptablesFipRule = Custom<crds::IptablesFipRuleSpec, crds::IptablesFipRuleStatus>;
 /// See [`crds::IptablesDnatRule`].
-pub type IptablesDnatRule = Custom<crds::IptablesDnatRuleSpec, crds::IptablesDnatRuleStatus>;
+pub(crate) type IptablesDnatRule = Custom<crds::IptablesDnatRuleSpec, crds::IptablesDnatRuleStatus>;
 /// See [`crds::IptablesSnatRule`].
-pub type IptablesSnatRule = Custom<crds::IptablesSnatRuleSpec, crds::IptablesSnatRuleStatus>;
+pub(crate) type IptablesSnatRule = Custom<crds::IptablesSnatRuleSpec, crds::IptablesSnatRuleStatus>;
 /// See [`crds::QosPolicy`].
-pub type QosPolicy = Custom<crds::QosPolicySpec, crds::QosPolicyStatus>;
+pub(crate) type QosPolicy = Custom<crds::QosPolicySpec, crds::QosPolicyStatus>;
 /// See [`crds::VpcEgressGateway`].
-pub(crate) type VpcEgressGateway = Custom<
-    Extended<crds::VpcEgressGatewaySpec, crds::spec::EgressGatewayFields>,
-    crds::VpcEgressGatewayStatus,
->;
+pub(crate) type VpcEgressGateway = Custom<crds::VpcEgressGatewaySpec, crds::VpcEgressGatewayStatus>;
 
 /// A ConfigMap. Its data is kept only if it is generated or holds settings, and otherwise only a Corefile.
 pub type ConfigMap = Parsed<BTreeMap<String, String>>;

@@ -26,7 +26,7 @@ impl From<Lane> for Class {
 }
 
 pub(super) fn is_paced(kind: Kind) -> bool {
-    [Kind::Pod, Kind::NetworkPolicy, Kind::Service, Kind::EndpointSlice, Kind::TENANT_NETWORK].contains(&kind)
+    [Kind::Pod, Kind::NetworkPolicy, Kind::Service, Kind::EndpointSlice, Kind::TenantNetwork].contains(&kind)
 }
 
 /// With `may_rewrite`, the part that must not wait can do more than remove entries, in order to spare allowed traffic.

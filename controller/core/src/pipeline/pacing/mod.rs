@@ -123,7 +123,7 @@ impl Pacer {
         change: Change,
     ) -> Option<(Change, Option<Bill>)> {
         let namespace = change.object.namespace.clone();
-        let rate = world.stores().isolation().namespace_change_rate;
+        let rate = world.config().isolation.namespace_change_rate;
         if rate == 0 || !classify::is_paced(change.object.kind) || !world.stores().is_restricted(&namespace) {
             return Some((change, None));
         }

@@ -16,7 +16,7 @@ const LISTED: u64 = 40;
 
 /// The cost of any change of this kind.
 pub(super) fn base(kind: Kind) -> u64 {
-    if kind == Kind::TENANT_NETWORK { NETWORK } else { CHANGE }
+    if kind == Kind::TenantNetwork { NETWORK } else { CHANGE }
 }
 
 /// The cost of what a unit has rewritten.

@@ -4,14 +4,13 @@
 //! to notify. It is a pure function of the desired state and the replica, so [`Commit::verify`] can repeat it
 //! in full.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use ovsdb::Uuid;
 
 use super::pending::{Group, Item};
 use super::{Commit, diff};
-use crate::compile::rows;
+use crate::compile::build::rows;
 use crate::model::compiled::{MemberFact, RowFact, RowKey, Table};
 use crate::reconcile::commit::claims::Governor;
 use crate::reconcile::desired::Desired;
@@ -103,14 +102,19 @@ impl Commit {
     }
 
     /// Compares the untagged gateway chassis and BFD sessions of the same router port.
-    fn touch_gateways(&mut self, desired: &Desired, key: &RowKey) {
-        let Some(RowFact { parent: Some((port, _)), .. }) = desired.row(key).map(Cow::into_owned) else {
-            return;
-        };
-        let sessions = self.index.with_prefix(Table::Bfd, &format!("{}|", port.key));
-        let gateways = self.index.with_prefix(Table::GatewayChassis, &format!("{}-", port.key));
-        for key in sessions.into_iter().chain(gateways) {
-            self.touch_row(desired, &key);
+    ///
+    /// A gateway that is no longer desired has only its key, `PORT-CHASSIS`, and both parts can contain hyphens.
+    fn touch_gateways(&mut self, desired: &Desired, gateway: &RowKey) {
+        for (end, _) in gateway.key.match_indices('-') {
+            let port = &gateway.key[..end];
+            let mut governed = self.index.with_prefix(Table::Bfd, &format!("{port}|"));
+            if self.find(&RowKey::new(Table::LogicalRouterPort, port)).is_some() {
+                governed.extend(self.index.with_prefix(Table::GatewayChassis, &format!("{port}-")));
+            }
+
+            for key in governed {
+                self.touch_row(desired, &key);
+            }
         }
     }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use ovsdb::{AtomSet, Replica, Row, RowChange, Uuid};
 
 use crate::model::compiled::{MEMBER_COLUMNS, MemberFact, PARENT_COLUMNS, RowKey, Table};
-use crate::model::io::Config;
+use crate::model::config::Config;
 use crate::model::verify::Differences;
 use crate::reconcile::commit::claims;
 use crate::world::PortRow;
@@ -47,7 +47,7 @@ pub(super) struct Effects {
     /// Entries that were added, removed or changed: row and key.
     pub entries: BTreeSet<(RowKey, Arc<str>)>,
     /// The columns of `NB_Global` changed.
-    pub globals: bool,
+    pub(crate) globals: bool,
 }
 
 /// The index.

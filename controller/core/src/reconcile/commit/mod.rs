@@ -38,7 +38,8 @@ use std::sync::Arc;
 use ovsdb::{Replica, RowChange, Schema, Uuid};
 
 use crate::model::compiled::{Facts, Keep, MemberFact, RowKey, Table};
-use crate::model::io::{Config, Output};
+use crate::model::config::Config;
+use crate::model::io::Output;
 use crate::model::projected::UnitKey;
 use crate::reconcile::desired::{Desired, Touched};
 

@@ -357,7 +357,10 @@ fn diff_and_planner_choose_the_same_duplicate() {
             .build()
     };
     let dhcp = RowFact {
-        row: RowKey::new(Table::DhcpOptions, crate::compile::rows::dhcp_key("ovn-default", "IPv4", "")),
+        row: RowKey::new(
+            Table::DhcpOptions,
+            crate::compile::build::rows::dhcp_key("ovn-default", "IPv4", ""),
+        ),
         parent: None,
         columns: [
             ("cidr", Column::Whole(Value::string("10.16.0.0/16"))),

@@ -7,7 +7,7 @@ use ovsdb::Uuid;
 use super::index::Index;
 use super::pending::Item;
 use super::{Commit, MemberFact, RowKey};
-use crate::model::io::Config;
+use crate::model::config::Config;
 use crate::model::verify::Differences;
 use crate::reconcile::desired::Desired;
 

@@ -86,7 +86,7 @@ fn one_of(objects: &[ObjectRef], text: &mut Arc<str>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::compile::rows;
+    use crate::compile::build::rows;
     use crate::model::compiled::Kind;
 
     #[test]

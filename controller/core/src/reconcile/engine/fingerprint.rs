@@ -24,7 +24,7 @@ impl Fingerprints {
 }
 
 /// The fingerprint of an event's text.
-pub fn event_fingerprint(event: &EventFact) -> u64 {
+pub(crate) fn event_fingerprint(event: &EventFact) -> u64 {
     let mut hasher = DefaultHasher::new();
     event.hash(&mut hasher);
     hasher.finish()

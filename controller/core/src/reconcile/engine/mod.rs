@@ -20,7 +20,7 @@ mod verify;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::compile::Compiler;
+use crate::compile::view::View;
 use crate::model::compiled::{Facts, ObjectRef};
 use crate::model::dependencies::ReadKey;
 use crate::model::projected::{SharedUnit, UnitKey};
@@ -28,9 +28,9 @@ use crate::world::World;
 
 use compact::Compactor;
 use fingerprint::Fingerprints;
-pub use fingerprint::event_fingerprint;
+pub(crate) use fingerprint::event_fingerprint;
 use recorder::Recorder;
-pub use recorder::SchemaFacts;
+pub(crate) use recorder::SchemaFacts;
 pub(crate) use recorder::look;
 use slots::Slots;
 
@@ -107,6 +107,9 @@ impl Readers {
     }
 }
 
+/// The function that compiles a unit. The tests of the engine bring their own.
+type Compiler = fn(&dyn View, &UnitKey) -> Facts;
+
 /// All units, their facts, and the graph of reads.
 pub(crate) struct Engine {
     compile: Compiler,
@@ -135,10 +138,6 @@ impl Engine {
             unchanged: 0,
             edges: 0,
         }
-    }
-
-    pub(crate) fn compiler(&self) -> Compiler {
-        self.compile.clone()
     }
 
     /// Marks the readers of a changed view, and the object's own unit, for compilation.
@@ -373,7 +372,6 @@ impl Engine {
             UnitKey::OvnEip(name) => world.ovn_eip(name).is_some(),
             UnitKey::Vlan(name) => world.vlan(name).is_some(),
             UnitKey::Kept(port) => world.kept(port).is_some(),
-            UnitKey::Other(plural, namespace, name) => world.other(plural, namespace, name).is_some(),
         }
     }
 }

@@ -20,7 +20,7 @@ use crate::world::World;
 
 /// The database schema, as visible to compile functions.
 #[derive(Clone, Default)]
-pub struct SchemaFacts(pub Option<Arc<Schema>>);
+pub(crate) struct SchemaFacts(pub Option<Arc<Schema>>);
 
 pub(super) struct Recorder<'a> {
     world: &'a World,
@@ -148,10 +148,6 @@ impl View for Recorder<'_> {
     fn orphan_ip(&self, name: &str) -> Option<Arc<str>> {
         self.note(|| ReadKey::OrphanIp(name.into()));
         self.world.orphan_ip(name)
-    }
-    fn other(&self, plural: &'static str, namespace: &str, name: &str) -> Option<Arc<str>> {
-        self.note(|| ReadKey::Other(plural, namespace.into(), name.into()));
-        self.world.other(plural, namespace, name)
     }
     fn machine(&self, namespace: &str, name: &str) -> Option<Arc<VmView>> {
         self.note(|| ReadKey::Machine(namespace.into(), name.into()));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::*;
 use crate::compile::view::View;
 use crate::model::compiled::{Kind, ObjectRef, RowFact, RowKey, Table};
-use crate::model::objects::{Meta, Namespace, Node, Object};
+use crate::model::watched::{Meta, Namespace, Node, Object};
 use crate::tests::sim::config;
 
 /// A node has one row for each existing namespace that its name lists (`a+b`).
@@ -33,18 +33,18 @@ struct Bench {
 
 impl Bench {
     fn new() -> Self {
-        Self { world: World::new(Arc::new(config())), engine: Engine::new(Arc::new(compile)) }
+        Self { world: World::new(Arc::new(config())), engine: Engine::new(compile) }
     }
 
     fn node(&mut self, name: &str, version: &str) -> Vec<UnitKey> {
         let meta = Meta { name: name.into(), resource_version: version.into(), ..Meta::default() };
-        self.world.apply(0, Object::Node(Arc::new(Node { meta, ..Node::default() })));
+        self.world.insert(0, Object::Node(Arc::new(Node { meta, ..Node::default() })));
         self.run()
     }
 
     fn namespace(&mut self, name: &str) -> Vec<UnitKey> {
         let meta = Meta { name: name.into(), ..Meta::default() };
-        self.world.apply(0, Object::Namespace(Arc::new(Namespace { meta })));
+        self.world.insert(0, Object::Namespace(Arc::new(Namespace { meta })));
         self.run()
     }
 
@@ -54,7 +54,7 @@ impl Bench {
     }
 
     fn run(&mut self) -> Vec<UnitKey> {
-        for key in self.world.take_changed_keys() {
+        for key in self.world.take_changed() {
             self.engine.invalidate(&self.world, &key);
         }
         let mut units = Vec::new();

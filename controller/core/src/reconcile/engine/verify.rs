@@ -10,11 +10,6 @@ use crate::model::verify::Differences;
 use crate::world::World;
 
 impl Engine {
-    /// Nothing waits to be compiled.
-    pub(crate) fn idle(&self) -> bool {
-        self.dirty.is_empty()
-    }
-
     /// Recompiles and compares every unit that is stored or that the world requires. `each` gets each unit's
     /// facts.
     pub(crate) fn verify_units(

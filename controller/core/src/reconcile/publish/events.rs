@@ -157,7 +157,7 @@ pub(super) fn failure_event(unit: &UnitKey, error: &str, secured: bool, world: &
             }
         }
         (UnitKey::Pod(..), _) => "CreateOVNPortFailed",
-        (UnitKey::Subnet(_), Some(Object::Subnet(subnet))) => match &subnet.spec.base {
+        (UnitKey::Subnet(_), Some(Object::Subnet(subnet))) => match &subnet.spec {
             spec if spec.private => "SetPrivateLogicalSwitchFailed",
             spec if !spec.acls.is_empty() => "SetLogicalSwitchAclsFailed",
             _ => "ResetLogicalSwitchAclFailed",

@@ -19,7 +19,7 @@ pub(super) struct Observed {
     /// For optimistic patches.
     pub resource_version: String,
     /// Generation of the spec, for conditions.
-    pub generation: i64,
+    pub(crate) generation: i64,
     /// Being deleted.
     pub deleting: bool,
     /// `metadata` (annotations, labels, finalizers), `spec`, `status`.
@@ -389,7 +389,7 @@ impl Draft<'_> {
 }
 
 fn has_status_subresource(kind: Kind) -> bool {
-    Resource::of(kind).is_none_or(|resource| resource.status_subresource)
+    Resource::of(kind).status_subresource
 }
 
 #[cfg(test)]

@@ -168,7 +168,7 @@ impl Stores {
     fn compare_totals(&self, namespace: &Arc<str>) -> Option<Exceeded> {
         let is_restricted = self.reader().is_restricted(namespace);
         let total = self.budgets.totals.get(namespace).copied().unwrap_or_default();
-        if cost::exceeds(total, self.isolation.namespace_flow_budget) {
+        if cost::exceeds(total, self.config.isolation.namespace_flow_budget) {
             return Some(if is_restricted { Exceeded::Total } else { Exceeded::Trusted });
         }
 
@@ -178,7 +178,7 @@ impl Stores {
         if self.budgets.oversized.get(namespace.clone()).next().is_some() {
             listed = listed.saturating_sub(self.reader().object_budget(namespace));
         }
-        let is_over = is_restricted && cost::exceeds(listed, self.isolation.tenant_flow_budget);
+        let is_over = is_restricted && cost::exceeds(listed, self.config.isolation.tenant_flow_budget);
         is_over.then_some(Exceeded::Listed)
     }
 

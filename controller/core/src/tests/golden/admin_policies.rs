@@ -111,7 +111,7 @@ fn a_domain_name_allows_what_its_resolver_lists() {
     let before = all_rows(&bench);
     let rule = |name: &str| json!({ "egress": [{ "action": "Allow", "to": [{ "domainNames": [name] }] }] });
     let policy = create(&mut bench, Kind::AdminNetworkPolicy, rule("*.Example.com"));
-    let resolvers = |bench: &Bench| bench.api.names(Kind::DNS_NAME_RESOLVER);
+    let resolvers = |bench: &Bench| bench.api.names(Kind::DnsNameResolver);
     let [resolver] = &resolvers(&bench)[..] else { panic!("{:?}", resolvers(&bench)) };
     assert_eq!(bench.api.get(resolver).unwrap()["spec"]["name"], "*.example.com.");
     assert_eq!((acls(&bench), status(&bench, &policy, "Ready")), (vec![], READY.into()));

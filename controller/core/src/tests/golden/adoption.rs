@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::{cluster, kube_ovn, lead, pod, restart};
 use crate::compile::tests::fake::Families;
 use crate::model::compiled::{Kind, ObjectRef, VIP_SET};
-use crate::reconcile::commit::claims::legacy::{Class, Legacy};
+use crate::tests::kube_ovn_database::{Class, Legacy};
 use crate::tests::sim::{Api, Bench};
 
 /// The objects of the worked example as Kube-OVN writes them, and some of other

@@ -17,7 +17,7 @@ fn audited() -> (Bench, ObjectRef) {
     let mut base = config(Families::V4);
     base.enable_lb = true;
     bench.processes.iter_mut().for_each(|process| process.paused = true);
-    let process = bench.start_with(Core::with_config(Config { flows: true, ..base.into() }, super::compile));
+    let process = bench.start_with(Core::new(Config { flows: true, ..base }));
     bench.elect(process);
     add(&mut bench, &pod("client"), json!({ "nodeName": "n-1" }));
     let rules = json!([
@@ -31,17 +31,19 @@ fn audited() -> (Bench, ObjectRef) {
 }
 
 fn read(bench: &Bench, destination: &str, time: i64) -> Flow {
-    let mut local = Local::default();
-    local.namespace = pod("client").namespace.to_string();
-    local.pod = "client".into();
-    local.subnet = "ovn-default".into();
+    let local = Local {
+        namespace: pod("client").namespace.to_string(),
+        pod: "client".into(),
+        subnet: "ovn-default".into(),
+        ..Local::default()
+    };
     let addresses = ["10.16.0.2", destination].map(|ip| ip.parse().unwrap());
     let record = (Connection::new(local.into(), addresses, (6, 80), EGRESS_BIT), time, 1);
     bench.processes.last().unwrap().core.describe("n-1", &record, (Rule::new("Default", "", None), LAST))
 }
 
 fn resolve(bench: &mut Bench, ip: &str) {
-    let resolver = bench.api.names(Kind::DNS_NAME_RESOLVER).remove(0);
+    let resolver = bench.api.names(Kind::DnsNameResolver).remove(0);
     let addresses = json!([{ "ip": ip, "ttlSeconds": 60, "lastLookupTime": "2026-01-01T00:00:00Z" }]);
     let names = json!([{ "dnsName": "a.example.com.", "resolvedAddresses": addresses }]);
     edit(bench, &resolver, json!({ "status": { "resolvedNames": names } }));

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::networks::{add, all_rows, names, status, subnet, two_nodes, vpc};
 use super::{cluster, restart};
-use crate::compile::rows::GATEWAYS_OPTION;
+use crate::compile::build::rows::GATEWAYS_OPTION;
 use crate::compile::tests::fake::Families;
 use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::io::Input;
@@ -379,7 +379,7 @@ fn the_sixth_gateway_is_not_a_demoted_primary() {
 }
 
 /// The primary is not retried while the peer on its own node is down, since sessions that are up elsewhere
-/// would still be reported as up (see `world/bfd_failover.rs`). Its back-off starts when the peer returns.
+/// would still be reported as up (see `world/nodes/bfd_failover.rs`). Its back-off starts when the peer returns.
 #[test]
 fn a_disconnected_gateway_is_not_tried_while_another_serves() {
     let mut bench = made();

@@ -433,7 +433,7 @@ fn without_the_flags_vms_are_pods() {
     super::add_node(&mut bench, Families::V4, "n-2", 12);
     let mut config = crate::compile::tests::fake::config(Families::V4);
     config.keep_vm_ip = false;
-    let process = bench.start_with(crate::pipeline::Core::new(config, super::compile));
+    let process = bench.start_with(crate::pipeline::Core::new(config));
     bench.elect(process);
     add_vm(&mut bench, &[]);
     add_instance(&mut bench, true, "n-1");

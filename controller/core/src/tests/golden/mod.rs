@@ -47,7 +47,6 @@ mod worked;
 
 use serde_json::{Value, json};
 
-use crate::compile::compile;
 use crate::compile::tests::fake::{Families, config};
 use crate::model::compiled::{Kind, ObjectRef};
 use crate::pipeline::Core;
@@ -74,7 +73,7 @@ fn add_node(bench: &mut Bench, families: Families, name: &str, number: u8) {
 
 /// Starts a controller with the flags of the worked example and makes it leader.
 fn lead(bench: &mut Bench, families: Families) -> usize {
-    let process = bench.start_with(Core::new(config(families), compile));
+    let process = bench.start_with(Core::new(config(families)));
     bench.elect(process);
     bench.settle();
     process
@@ -105,11 +104,11 @@ fn condition(bench: &Bench, object: &ObjectRef, kind: &str) -> Option<(String, S
 }
 
 /// Restarts the controller with other flags.
-fn restart_with(bench: &mut Bench, change: impl FnOnce(&mut crate::model::io::Config)) {
+fn restart_with(bench: &mut Bench, change: impl FnOnce(&mut crate::model::config::Config)) {
     let mut config = config(Families::V4);
     change(&mut config);
     bench.processes.iter_mut().for_each(|process| process.paused = true);
-    let process = bench.start_with(Core::new(config, compile));
+    let process = bench.start_with(Core::new(config));
     bench.elect(process);
     bench.settle();
 }

@@ -241,12 +241,11 @@ fn a_pod_of_the_previous_plugin_is_a_peer_and_is_routed_to_its_node() {
     let rows_before = all_rows(&bench);
 
     let config = crate::model::config::Config {
-        base: super::config(super::Families::V4).into(),
         previous_pod_cidrs: vec!["10.244.0.0/16".parse().unwrap()],
-        ..Default::default()
+        ..super::config(super::Families::V4)
     };
     bench.processes.iter_mut().for_each(|process| process.paused = true);
-    let process = bench.start_with(super::Core::with_config(config, crate::compile::compile));
+    let process = bench.start_with(super::Core::new(config));
     bench.elect(process);
     bench.settle();
 

@@ -13,7 +13,7 @@ fn preview(bench: &Bench, object: &ObjectRef, mut body: Value) -> Preview {
     let metadata = &mut body["metadata"];
     (metadata["name"], metadata["namespace"]) = ((*object.name).into(), (*object.namespace).into());
     (metadata["uid"], metadata["creationTimestamp"]) = ("previewed".into(), "2040-01-01T00:00:00Z".into());
-    bench.core().fork().unwrap().preview(vec![decode(object.kind, &body.to_string())])
+    bench.core().fork().unwrap().apply(vec![decode(object.kind, &body.to_string())])
 }
 
 #[test]
@@ -31,7 +31,7 @@ fn a_new_subnet_adds_rows_and_an_overlapping_one_is_rejected() {
     add(&mut bench, &subnet("blue"), spec.clone());
     let same = bench.api.get(&subnet("blue")).unwrap().to_string();
     let fork = bench.core().fork().unwrap();
-    assert_eq!(fork.preview(vec![decode(subnet("blue").kind, &same)]), Preview::default());
+    assert_eq!(fork.apply(vec![decode(subnet("blue").kind, &same)]), Preview::default());
 
     let Preview { changes, problems } = preview(&bench, &subnet("red"), json!({"spec": spec}));
     let problems: Vec<_> =
@@ -65,11 +65,11 @@ fn an_unscheduled_pod_gets_a_port_in_a_new_subnet() {
     let metadata = json!({"name": "a", "namespace": "web", "uid": "p", "annotations": {crds::keys::LOGICAL_SWITCH: "blue"}});
     let new = decode(pod("a").kind, &json!({"metadata": metadata}).to_string());
     let bench = two_nodes();
-    let both = bench.core().fork().unwrap().preview(vec![new.clone(), network]);
+    let both = bench.core().fork().unwrap().apply(vec![new.clone(), network]);
     assert!(
         both.changes.contains(&"add Logical_Switch_Port a.web".to_owned()) && both.problems.is_empty(),
         "{both:?}"
     );
-    let alone = bench.core().fork().unwrap().preview(vec![new]);
+    let alone = bench.core().fork().unwrap().apply(vec![new]);
     assert!(alone.problems.iter().any(|it| it.message.contains("not previewed")), "{alone:?}");
 }

@@ -7,7 +7,7 @@ use super::availability::racks;
 use super::networks::{add, all_rows, subnet};
 use super::{cluster, keys};
 use crate::model::compiled::Kind;
-use crate::model::objects::Object;
+use crate::model::watched::Object;
 use crate::pipeline::{Missing, Review};
 use crate::tests::sim::Bench;
 use crate::tests::sim::api::decode;
@@ -39,7 +39,7 @@ fn new(kind: Kind, annotations: Value, spec: Value) -> Object {
 #[case(Kind::Subnet, json!({}), json!({ "cidrBlock": "10.60.0.0/24", "privat": true }), "did you mean private?")]
 #[case(Kind::Vpc, json!({}), json!({ "namespaces": ["a, b"] }), "one name per entry")]
 #[case(Kind::Vpc, json!({}), json!({ "policyRoutes": [{ "priority": 9, "match": "ip.dscp == 4", "action": "drop" }] }), "DSCP")]
-#[case(Kind::BGP_CONF, json!({}), json!({ "access": { "vpcs": ["a, b"] } }), "one name per entry")]
+#[case(Kind::BgpConf, json!({}), json!({ "access": { "vpcs": ["a, b"] } }), "one name per entry")]
 #[case(Kind::Vip, json!({}), json!({ "subnet": "s", "attachSubnets": ["s"] }), "only to type switch_lb_vip")]
 #[case(Kind::VpcNatGateway, json!({}), json!({ "bgpSpeaker": { "enabled": true, "extraArgs": ["-v"] } }), "extraArgs")]
 #[case(Kind::VpcEgressGateway, json!({}), json!({ "evpnConf": "red" }), "no effect without bgpConf")]
@@ -124,8 +124,7 @@ fn in_any_order_a_missing_reference_is_a_warning(
     #[case] annotations: Value,
     #[case] spec: Value,
 ) {
-    let review =
-        cluster_with_pod().core().review_in_any_order(None, Some(&new(kind, annotations, spec).into()));
+    let review = cluster_with_pod().core().review(None, Some(&new(kind, annotations, spec)));
     assert!(
         review.refusals.is_empty() && review.warnings.iter().any(|it| it.contains("later")),
         "{review:?}"
@@ -134,14 +133,13 @@ fn in_any_order_a_missing_reference_is_a_warning(
 
 #[rstest]
 #[case(Kind::Pod, json!({ "ip_address": "it does not exist" }), json!({}))]
-#[case(Kind::EVPN_CONF, json!({}), json!({ "vni": 7, "routeTargets": ["it does not exist"] }))]
+#[case(Kind::EvpnConf, json!({}), json!({ "vni": 7, "routeTargets": ["it does not exist"] }))]
 fn the_text_of_an_invalid_value_does_not_excuse_it(
     #[case] kind: Kind,
     #[case] annotations: Value,
     #[case] spec: Value,
 ) {
-    let review =
-        cluster_with_pod().core().review_in_any_order(None, Some(&new(kind, annotations, spec).into()));
+    let review = cluster_with_pod().core().review(None, Some(&new(kind, annotations, spec)));
     assert_eq!(review.refusals.len(), 1, "{review:?}");
 }
 
@@ -154,8 +152,8 @@ fn a_subnet_that_waits_for_its_vpc_gets_only_a_warning() {
         .unwrap();
     bench.settle();
     let spec = json!({ "vpc": "ovn-cluster", "subnet": "early", "lanIp": "10.60.0.9" });
-    let gateway = new(Kind::VpcNatGateway, json!({}), spec).into();
-    let review = bench.core().review_in_any_order(None, Some(&gateway));
+    let gateway = new(Kind::VpcNatGateway, json!({}), spec);
+    let review = bench.core().review(None, Some(&gateway));
     assert_eq!(review.refusals, [""; 0]);
     assert!(review.warnings[0].contains("Subnet early cannot be used"), "{review:?}");
 }
@@ -169,13 +167,13 @@ fn a_subnet_that_waits_for_its_vpc_gets_only_a_warning() {
 fn a_malformed_service_link_is_refused(
     #[case] link: Value,
     #[case] words: &str,
-    #[values(Kind::Vpc, Kind::TENANT_CLASS)] kind: Kind,
+    #[values(Kind::Vpc, Kind::TenantNetworkClass)] kind: Kind,
 ) {
-    let object = new(kind, json!({}), json!({ "serviceLink": link })).into();
+    let object = new(kind, json!({}), json!({ "serviceLink": link }));
     let bench = cluster_with_pod();
-    let review = bench.core().review_in_any_order(None, Some(&object));
+    let review = bench.core().review(None, Some(&object));
     assert!(review.refusals.iter().any(|message| message.contains(words)), "{review:?}");
-    assert_eq!(bench.core().review_in_any_order(Some(&object), Some(&object)), Review::default());
+    assert_eq!(bench.core().review(Some(&object), Some(&object)), Review::default());
 }
 
 #[test]
@@ -215,7 +213,7 @@ fn a_finding_names_the_missing_object(
 ) {
     let mut bench = cluster_with_pod();
     add(&mut bench, &subnet("early"), json!({ "cidrBlock": "10.60.0.0/24", "vpc": "later" }));
-    let review = bench.core().review_in_any_order(None, Some(&new(kind, annotations, spec).into()));
+    let review = bench.core().review(None, Some(&new(kind, annotations, spec)));
 
     let named: Vec<_> = review.warnings.iter().map(|message| review.missing.get(message)).collect();
     assert_eq!(named, [Some(&Missing::object(missing, "later"))], "{review:?}");
@@ -226,7 +224,7 @@ fn a_missing_label_is_named_and_the_words_of_an_invalid_value_are_not() {
     let bench = cluster_with_pod();
     let metadata = json!({ "name": "main", "namespace": "web", "uid": "new" });
     let text = json!({ "metadata": metadata, "spec": { "cidr": "10.200.0.0/24" } }).to_string();
-    let review = bench.core().review(None, Some(&decode(Kind::TENANT_NETWORK, &text)));
+    let review = bench.core().review(None, Some(&decode(Kind::TenantNetwork, &text)));
     let missing = &review.missing[&review.warnings[0]];
     assert_eq!(missing.object, cluster(Kind::Namespace, "web"));
     assert_eq!(missing.label, Some((crds::keys::ISOLATION_LABEL, "restricted")));

@@ -5,12 +5,12 @@ use serde_json::Value;
 
 /// What is wrong with an object's spec and status, by path.
 pub(super) fn problems(kind: &str, object: &Value) -> Vec<String> {
-    let definition = crds::schema::all().into_iter().find(|d| d.info.kind == kind).expect("a known kind");
+    let definition = crds::KINDS.iter().find(|info| info.kind == kind).expect("a known kind");
     let mut found = Vec::new();
-    let parts = [("spec", Some(definition.spec)), ("status", definition.status)];
+    let parts = [("spec", Some(definition.spec_schema())), ("status", definition.status_schema())];
     for (part, schema) in parts {
         match (object.get(part), schema) {
-            (Some(value), Some(schema)) => walk(value, &schema.to_json(), part, &mut found),
+            (Some(value), Some(schema)) => walk(value, &schema, part, &mut found),
             (Some(_), None) => found.push(format!("{part}: not in the schema")),
             (None, _) => {}
         }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::networks::{add, all_rows, names, subnet, two_nodes, vpc};
 use super::{edit, restart_with};
 use crate::model::compiled::{Kind, ObjectRef};
-use crate::model::datapath::Datapath;
+use crate::model::config::Config;
 use crate::pipeline::Core;
 use crate::tests::sim::Bench;
 
@@ -86,9 +86,8 @@ fn the_kernel_datapath_loses_the_rows_for_retransmissions() {
     assert!(bench.row("Load_Balancer", &workaround).is_some());
 
     bench.processes.iter_mut().for_each(|process| process.paused = true);
-    let core = Core::new(super::config(super::Families::V4), crate::compile::compile);
     let process =
-        bench.start_with(core.with_datapath(Datapath { userspace: Some(false), ..Datapath::default() }));
+        bench.start_with(Core::new(Config { userspace: Some(false), ..super::config(super::Families::V4) }));
     bench.elect(process);
     bench.settle();
     assert!(bench.row("Load_Balancer", &workaround).is_none());
@@ -114,9 +113,8 @@ fn vips_move_between_shards_make_before_break() {
         [(4, format!("{TCP}-shard-1")), (3, format!("{TCP}-shard-1")), (0, TCP.into())]
     {
         bench.processes.iter_mut().for_each(|process| process.paused = true);
-        let core = Core::new(super::config(super::Families::V4), crate::compile::compile);
         let process =
-            bench.start_with(core.with_datapath(Datapath { service_shards, ..Datapath::default() }));
+            bench.start_with(Core::new(Config { service_shards, ..super::config(super::Families::V4) }));
         let mut replay = bench.db.clone();
         bench.elect(process);
         bench.settle();
@@ -411,8 +409,8 @@ fn host_names_source_ranges_and_the_vip_of_a_rule_are_not_served() {
 fn beside_another_plugin_only_attachments_are_served() {
     let mut bench = with_service();
     bench.processes.iter_mut().for_each(|process| process.paused = true);
-    let core = Core::new(super::config(super::Families::V4), crate::compile::compile);
-    let process = bench.start_with(core.with_datapath(Datapath { secondary: true, ..Datapath::default() }));
+    let process =
+        bench.start_with(Core::new(Config { secondary: true, ..super::config(super::Families::V4) }));
     bench.elect(process);
     for (name, cidr) in [("red", "10.1.0.0/24"), ("blue", "10.2.0.0/24")] {
         add(&mut bench, &vpc(name), json!({}));

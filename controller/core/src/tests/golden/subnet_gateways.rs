@@ -5,10 +5,9 @@ use serde_json::json;
 
 use super::networks::{add, all_rows, names, status, subnet, two_nodes};
 use super::{cluster, lead, pod, restart};
-use crate::compile::compile;
 use crate::compile::tests::fake::{Families, config};
 use crate::model::compiled::Kind;
-use crate::model::datapath::Datapath;
+use crate::model::config::Config;
 use crate::model::io::Input;
 use crate::pipeline::Core;
 use crate::tests::sim::Bench;
@@ -256,8 +255,7 @@ fn udp_replies_are_marked_only_on_the_kernel_datapath() {
 
     for (userspace, expected) in [(Some(true), &[][..]), (None, &[]), (Some(false), &["ovn-default"])] {
         bench.processes.iter_mut().for_each(|process| process.paused = true);
-        let core = Core::new(config(Families::V4), compile);
-        let process = bench.start_with(core.with_datapath(Datapath { userspace, ..Datapath::default() }));
+        let process = bench.start_with(Core::new(Config { userspace, ..config(Families::V4) }));
         bench.elect(process);
         bench.settle();
 

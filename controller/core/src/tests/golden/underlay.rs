@@ -6,7 +6,7 @@ use super::networks::{add, all_rows, status, subnet, two_nodes, vpc};
 use super::{cluster, edit, pod, restart_with};
 use crate::compile::tests::fake::Families;
 use crate::model::compiled::Kind;
-use crate::model::io::DefaultUnderlay;
+use crate::model::config::DefaultUnderlay;
 use crate::tests::sim::Bench;
 
 /// Subnet `lan` on VLAN 7, with pod `a`.

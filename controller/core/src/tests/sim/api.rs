@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::decode::Decoder;
 use crate::model::io::{KubeError, KubeWrite};
-use crate::model::objects::Object;
+use crate::model::watched::Object;
 
 /// Seconds since 1970 at which every simulation starts.
 pub(crate) const EPOCH_S: i64 = 1_800_000_000;
@@ -234,5 +234,5 @@ impl Api {
 }
 
 pub(crate) fn decode(kind: Kind, text: &str) -> Object {
-    Decoder::new(kind).object(text).unwrap()
+    Decoder::new(kind).decode(text).unwrap()
 }

@@ -14,7 +14,6 @@ use super::{Api, Rng};
 use crate::model::compiled::{EventFact, Kind, ObjectRef};
 use crate::model::io::{Input, KubeWrite, Output};
 use crate::pipeline::Core;
-use crate::world::NEEDED;
 pub(crate) use cluster::{config, pod};
 
 /// One controller process.
@@ -22,6 +21,8 @@ pub(crate) struct Process {
     pub(crate) core: Core,
     /// Suspended (SIGSTOP): it receives nothing and its requests are not executed.
     pub(crate) paused: bool,
+    /// Paused for good.
+    pub(crate) killed: bool,
     cursors: BTreeMap<Kind, usize>,
     connected: bool,
     seen: Option<Replica>,
@@ -93,13 +94,12 @@ impl Bench {
 
     /// Starts a controller process.
     pub(crate) fn start(&mut self) -> usize {
-        self.start_with(Core::new(config(), crate::compile::compile))
+        self.start_with(Core::new(config()))
     }
 
     pub(crate) fn start_with(&mut self, core: Core) -> usize {
-        let extended = Kind::EXTENSIONS.iter().all(|kind| self.api.log.contains_key(kind));
         let mut process = Process {
-            core: if extended { core.with_extensions() } else { core },
+            core,
             paused: false,
             cursors: BTreeMap::new(),
             connected: false,
@@ -111,6 +111,7 @@ impl Bench {
             wake: None,
             refresh: None,
             lagging: BTreeSet::new(),
+            killed: false,
             fenced: false,
             transactions: Vec::new(),
             events: Vec::new(),
@@ -214,14 +215,9 @@ impl Bench {
         let mut steps = Vec::new();
         for (index, process) in self.processes.iter().enumerate().filter(|(_, p)| !p.paused) {
             // Endpoints cannot be listed until a test gives them a log.
-            let endpoints = self.api.log.contains_key(&Kind::ENDPOINTS).then_some(Kind::ENDPOINTS);
-            let extensions = Kind::EXTENSIONS.iter().copied().filter(|kind| self.api.log.contains_key(kind));
-            for kind in NEEDED
-                .into_iter()
-                .chain(endpoints)
-                .chain(extensions)
-                .filter(|kind| !process.lagging.contains(kind))
-            {
+            let endpoints = self.api.log.contains_key(&Kind::Endpoints).then_some(Kind::Endpoints);
+            let kinds = Kind::NEEDED.iter().copied().chain(endpoints);
+            for kind in kinds.filter(|kind| !process.lagging.contains(kind)) {
                 let log = self.api.log.get(&kind).map_or(0, Vec::len);
                 if process.cursors.get(&kind).is_none_or(|at| *at < log) {
                     steps.push(Step::Watch(index, kind));
@@ -290,6 +286,18 @@ impl Bench {
             }
         };
         self.input(index, input);
+    }
+
+    /// Whether no watch has a change of the object left to deliver.
+    pub(crate) fn all_have_seen(&self, object: &ObjectRef) -> bool {
+        let log = self.api.log.get(&object.kind).map_or(&[][..], Vec::as_slice);
+        let living = self.processes.iter().filter(|process| !process.killed);
+        let slowest = living.filter_map(|process| process.cursors.get(&object.kind)).min();
+
+        log[*slowest.unwrap_or(&log.len())..].iter().all(|change| match change {
+            Change::Applied(text) => decode(object.kind, text).reference() != *object,
+            Change::Deleted(deleted) => deleted != object,
+        })
     }
 
     /// Sends all of a process's writes. The caller decides when they arrive.

@@ -150,7 +150,7 @@ fn described(row: &Row, parents: &BTreeMap<Uuid, Uuid>, names: &BTreeMap<Uuid, S
 }
 
 fn objects(bench: &Bench, by_owner: bool, all: &mut BTreeMap<String, String>) {
-    let kinds = crate::world::NEEDED;
+    let kinds = Kind::NEEDED.iter().copied();
     for object in kinds.into_iter().flat_map(|kind| bench.api.names(kind)) {
         let mut value = bench.api.get(&object).unwrap().clone();
         strip(&object, &mut value, by_owner);

@@ -11,7 +11,6 @@ use super::bench::pod;
 use crate::model::compiled::{Kind, ObjectRef};
 use crate::model::io::{Input, Output};
 use crate::pipeline::Core;
-use crate::world::NEEDED;
 
 fn with_pods(count: usize) -> Bench {
     let mut bench = Bench::cluster(11);
@@ -113,7 +112,7 @@ fn a_relabelled_namespace_is_one_unit_whatever_lives_in_it() {
 
 /// Ten thousand pods with their addresses, as a follower sees them after a start.
 fn large_cluster() -> Core {
-    let mut core = Core::new(super::bench::config(), crate::compile::compile);
+    let mut core = Core::new(super::bench::config());
     let subnet = |name: &str, spec: serde_json::Value| {
         json!({ "metadata": { "name": name, "uid": format!("uid-{name}") }, "spec": spec }).to_string()
     };
@@ -129,7 +128,7 @@ fn large_cluster() -> Core {
                 "annotations": annotations }, "spec": { "nodeName": "n-1", "restartPolicy": "Always" } })
         .to_string()
     });
-    for kind in NEEDED {
+    for &kind in Kind::NEEDED {
         let texts: Vec<String> = match kind {
             Kind::Pod => pods.clone().collect(),
             Kind::Subnet => vec![

@@ -1,4 +1,4 @@
-//! Port name collisions (`world/name_collisions.rs`). In every order the other object wins and the pod's
+//! Port name collisions (`world/addresses/name_collisions.rs`). In every order the other object wins and the pod's
 //! warning names it. Each gets the port once the other is gone.
 
 use serde_json::{Value, json};

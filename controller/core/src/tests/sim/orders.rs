@@ -243,12 +243,7 @@ pub(super) fn random_change(bench: &mut Bench) {
         _ => {
             let at = bench.rng.below(5);
             let port = bench.db.replica().table("Logical_Switch_Port").unwrap().rows().nth(at).cloned();
-            // Until a pod has its IP object, the row is the only record that a new leader may trust.
-            let repairable = |port: &std::sync::Arc<ovsdb::Row>| {
-                let record = ObjectRef::cluster(Kind::Ip, port.str("name").unwrap());
-                port.map_get("external_ids", "pod").is_none() || bench.api.get(&record).is_some()
-            };
-            if let Some(port) = port.filter(repairable) {
+            if let Some(port) = port.filter(|port| is_repairable(bench, port)) {
                 let wrong = Value::strings(["02:00:00:00:00:99 10.16.200.200"]);
                 bench.transact(&[ovsdb::Operation::update("Logical_Switch_Port")
                     .by_uuid(port.uuid)
@@ -257,6 +252,25 @@ pub(super) fn random_change(bench: &mut Bench) {
             }
         }
     }
+}
+
+/// A new leader trusts a pod's row, unless it sees the pod's annotations and its IP object agree on something else.
+fn is_repairable(bench: &Bench, port: &ovsdb::Row) -> bool {
+    let Some((namespace, name)) = port.map_get("external_ids", "pod").and_then(|id| id.split_once('/'))
+    else {
+        return true;
+    };
+    let (pod, ip) = (pod(namespace, name), ObjectRef::cluster(Kind::Ip, port.str("name").unwrap()));
+    let Some(record) = bench.api.get(&ip) else { return false };
+    // Without a standby, the leader repairs the row before another one is elected.
+    if bench.processes.len() == 1 {
+        return true;
+    }
+
+    let agree = [("mac_address", "macAddress"), ("ip_address", "ipAddress")].iter().all(|(key, field)| {
+        bench.api.annotation(&pod, &format!("ovn.kubernetes.io/{key}")) == record["spec"][field].as_str()
+    });
+    agree && bench.all_have_seen(&pod) && bench.all_have_seen(&ip)
 }
 
 /// Random changes to a VM and its parts: creation, start, stop, migration, failure and deletion.

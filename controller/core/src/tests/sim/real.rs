@@ -14,7 +14,6 @@ use super::bench::{config, pod};
 use crate::model::compiled::{Kind, ObjectRef, Table};
 use crate::model::io::{Input, Output};
 use crate::pipeline::Core;
-use crate::world::NEEDED;
 
 /// Far more than the test needs on a busy machine.
 const LONGEST: Duration = Duration::from_secs(120);
@@ -48,7 +47,7 @@ impl Driver {
         });
         api.create(&ObjectRef::cluster(Kind::Node, "n-1"), node).unwrap();
         let (session, events) = session(server);
-        let core = Core::new(config(), crate::compile::compile);
+        let core = Core::new(config());
         Self {
             core,
             api,
@@ -89,7 +88,7 @@ impl Driver {
     fn watches(&mut self) {
         loop {
             let before = self.cursors.clone();
-            for kind in NEEDED {
+            for &kind in Kind::NEEDED {
                 let log = self.api.log.get(&kind).cloned().unwrap_or_default();
                 let Some(at) = self.cursors.insert(kind, log.len()) else {
                     self.input(Input::Listed(kind, self.api.list(kind)));
@@ -131,7 +130,7 @@ impl Driver {
                 Event::Reply { tag, result } => self.input(Input::NbReply { tag, result }),
                 Event::Disconnected { .. } => self.input(Input::NbLost),
                 Event::Resync { reason } => panic!("{reason}"),
-                Event::SchemaChanged { .. } | Event::Lock { .. } => {}
+                Event::SchemaChanged { .. } => {}
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Restarts, repairs, silence.
 
 use ovsdb::{Operation, Replica, Value};
+use serde_json::json;
 
 use super::Bench;
 use super::bench::pod;
@@ -215,4 +216,44 @@ fn heartbeats_and_status_compile_nothing() {
     assert_eq!(bench.core().counters().compiled, compiled);
     assert_eq!(bench.api.writes, Vec::<String>::new());
     assert_eq!(bench.processes[0].transactions.len(), transactions);
+}
+
+#[test]
+fn a_new_leader_leaves_the_status_of_a_refused_iptables_eip() {
+    let mut bench = Bench::cluster(1);
+    bench.add_pod_with("a-0", "n-1", json!({ "ovn.kubernetes.io/ip_address": "10.16.0.9" }));
+    bench.settle();
+    let eip = ObjectRef::cluster(Kind::IptablesEip, "taken");
+    let spec = json!({ "externalSubnet": "ovn-default", "v4ip": "10.16.0.9" });
+    bench.api.create(&eip, json!({ "spec": spec })).unwrap();
+    bench.settle();
+    assert!(bench.warned(&eip, &["in use by a-0.web"]));
+
+    // Its first writes may come before or after it allocates.
+    for _ in 0..20 {
+        bench.succeed();
+        assert_eq!(bench.api.writes, Vec::<String>::new());
+    }
+}
+
+#[test]
+fn a_waiting_pod_does_not_hold_its_predecessors_address_without_a_record() {
+    let mut bench = Bench::cluster(1);
+    bench.add_pod("a-0", "n-1");
+    bench.settle();
+
+    // The successor asks for another address, so the row and the IP object go.
+    bench.processes[0].lagging.insert(Kind::Ip);
+    bench.api.remove(&pod("web", "a-0"));
+    bench.add_pod_with("a-0", "n-1", json!({ "ovn.kubernetes.io/ip_address": "10.16.0.99" }));
+    bench.run_without_timers();
+
+    // A pod waits for its namespace.
+    bench.api.remove(&ObjectRef::cluster(Kind::Namespace, "web"));
+    bench.run_without_timers();
+    bench.processes[0].lagging.clear();
+    bench.pass(60_000);
+
+    let subnet = bench.api.get(&ObjectRef::cluster(Kind::Subnet, "ovn-default")).unwrap();
+    assert_eq!(subnet["status"]["v4usingIPs"], 0);
 }

@@ -42,6 +42,7 @@ impl Election {
                 bench.input(*process, Input::Deposed);
             } else {
                 bench.processes[*process].paused = true;
+                bench.processes[*process].killed = true;
                 *process = bench.start();
             }
         }

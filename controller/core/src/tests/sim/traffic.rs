@@ -102,7 +102,8 @@ fn every_order_of_creation_ends_the_same() {
 
 #[test]
 fn incremental_changes_equal_a_full_recompute() {
-    for seed in seeds(8) {
+    // The last one turns u2oInterconnection on again in a terminating subnet.
+    for seed in seeds(8).chain([950]) {
         let mut rng = Rng::new(seed);
         let set = objects(&mut rng);
         let mut bench = build(seed, &set, &Vec::from_iter(0..set.len()), 0);

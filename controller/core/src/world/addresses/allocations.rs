@@ -12,20 +12,23 @@ use std::sync::Arc;
 use crds::{keys, names};
 
 use super::ip_requests::{Demand, RequestState};
-use super::probes::{self, ProbedPorts};
 use super::retries::Retries;
 use super::standby::Unconfirmed;
 use super::switch_ports::{self, UnwrittenPorts};
-use super::{ReadKey, World, admission, backups};
 use crate::ipam::{Choice, Error, Family, Ipam, Request, mac};
-use crate::model::compiled::Kind;
 use crate::model::isolation::NOT_ADMITTED;
 use crate::model::projected::{Allocation, AllocationStatus};
 use crate::model::watched::Meta;
+use crate::world::tenants::admission;
+use crate::world::tenants::holders;
+use crate::world::tenants::probes::{self, ProbedPorts};
+use crate::world::tenants::routed;
+use crate::world::workloads::backups;
+use crate::world::{ReadKey, World};
 
 /// Who wants a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Owner {
+pub(in crate::world) enum Owner {
     Pod(Arc<str>, Arc<str>),
     Node(Arc<str>),
     Vip(Arc<str>),
@@ -52,35 +55,35 @@ struct Refusal {
 
 /// The state of ports around their allocations.
 #[derive(Default)]
-pub(super) struct AllocationState {
+pub(in crate::world) struct AllocationState {
     /// Existing allocations have been restored, so new ones may be made.
-    pub(super) started: bool,
+    pub(in crate::world) started: bool,
     /// A source of the restore has changed since it ran.
-    pub(super) stale: bool,
+    pub(in crate::world) stale: bool,
     pub(super) unconfirmed: Unconfirmed,
     /// Ports that something alive wants.
-    pub(super) wanted: BTreeMap<Arc<str>, Owner>,
+    pub(in crate::world) wanted: BTreeMap<Arc<str>, Owner>,
     /// Names of port rows in the replica.
-    pub(super) rows: BTreeSet<Arc<str>>,
-    pub(super) unwritten: UnwrittenPorts,
+    pub(in crate::world) rows: BTreeSet<Arc<str>>,
+    pub(in crate::world) unwritten: UnwrittenPorts,
     /// The subnets that a port has found full since their switches last lost a port.
     pub(super) full_switches: BTreeSet<Arc<str>>,
     /// The rows that outlive a pod, so that a successor must not wait for their removal.
-    pub(super) lasting: BTreeSet<Arc<str>>,
+    pub(in crate::world) lasting: BTreeSet<Arc<str>>,
     /// The rows that held their subnet's gateway address at the time of the restore.
     pub(super) at_gateway: BTreeMap<Arc<str>, Allocation>,
     /// Ports whose new owner requests something other than the old allocation.
-    pub(super) moving: BTreeSet<Arc<str>>,
+    pub(in crate::world) moving: BTreeSet<Arc<str>>,
     refused: BTreeMap<Arc<str>, Refusal>,
     /// Ports that wait, without a warning, for their namespace, a default subnet or a subnet's finalizer.
     waiting: BTreeSet<Arc<str>>,
     /// Ports that a follower could not serve, for when it becomes the leader.
     deferred: BTreeSet<Arc<str>>,
-    pub(super) todo: VecDeque<Arc<str>>,
+    pub(in crate::world) todo: VecDeque<Arc<str>>,
     retries: Retries,
-    pub(super) probed: ProbedPorts,
+    pub(in crate::world) probed: ProbedPorts,
     /// Deleted pods whose addresses are not released yet, by port.
-    pub(super) departed: BTreeMap<Arc<str>, Departed>,
+    pub(in crate::world) departed: BTreeMap<Arc<str>, Departed>,
     queued: BTreeSet<Arc<str>>,
     /// Caches the errors of exhausted subnets for dynamic requests while one queue is processed.
     exhausted: BTreeMap<Dynamic, Error>,
@@ -91,22 +94,22 @@ type Dynamic = (Vec<Arc<str>>, Option<Family>);
 
 impl AllocationState {
     /// A row of that port is in the replica.
-    pub(super) fn has_row(&self, port: &str) -> bool {
+    pub(in crate::world) fn has_row(&self, port: &str) -> bool {
         self.rows.contains(port)
     }
 
     /// Why a port has no address.
-    pub(super) fn refusal(&self, port: &str) -> Option<&Arc<str>> {
+    pub(in crate::world) fn refusal(&self, port: &str) -> Option<&Arc<str>> {
         self.refused.get(port).map(|refusal| &refusal.message)
     }
 
     /// Marks a source of the restore as changed, and queues the port.
-    pub(super) fn changed(&mut self, port: Arc<str>) {
+    pub(in crate::world) fn changed(&mut self, port: Arc<str>) {
         self.stale = true;
         self.queue(port);
     }
 
-    pub(super) fn queue(&mut self, port: Arc<str>) {
+    pub(in crate::world) fn queue(&mut self, port: Arc<str>) {
         self.unconfirmed.add(&port);
         if self.queued.insert(port.clone()) {
             self.todo.push_back(port);
@@ -114,12 +117,12 @@ impl AllocationState {
     }
 
     /// Withdraws the port if its owner satisfies `meant`, and returns whether it did.
-    pub(super) fn unwant(&mut self, port: &str, meant: impl FnOnce(&Owner) -> bool) -> bool {
+    pub(in crate::world) fn unwant(&mut self, port: &str, meant: impl FnOnce(&Owner) -> bool) -> bool {
         self.wanted.get(port).is_some_and(meant) && self.wanted.remove(port).is_some()
     }
 
     /// Asks for another try of all failed and waiting ports.
-    pub(super) fn retry_refused(&mut self) {
+    pub(in crate::world) fn retry_refused(&mut self) {
         self.retries.want();
     }
 
@@ -131,7 +134,7 @@ impl AllocationState {
         }
     }
 
-    pub(super) fn state(&self, ipam: &Ipam, port: &str) -> AllocationStatus {
+    pub(in crate::world) fn state(&self, ipam: &Ipam, port: &str) -> AllocationStatus {
         if let Some(refusal) = self.refused.get(port) {
             return AllocationStatus::Refused(refusal.reason.clone(), refusal.message.clone());
         }
@@ -147,7 +150,7 @@ impl AllocationState {
 }
 
 impl World {
-    pub(super) fn want_pod(&mut self, namespace: &Arc<str>, name: &Arc<str>) {
+    pub(in crate::world) fn want_pod(&mut self, namespace: &Arc<str>, name: &Arc<str>) {
         if let Some(machine) = self.vms.of_pod(namespace, name).cloned() {
             return self.want_vm(&(namespace.clone(), machine));
         }
@@ -168,7 +171,7 @@ impl World {
         self.allocations.changed(port);
     }
 
-    pub(super) fn want_node(&mut self, name: &Arc<str>) {
+    pub(in crate::world) fn want_node(&mut self, name: &Arc<str>) {
         let port: Arc<str> = names::node_port(name).into();
         if self.nodes.contains_key(name) {
             self.claim(&port, Owner::Node(name.clone()));
@@ -180,21 +183,16 @@ impl World {
     }
 
     /// Whether another restore might give a different result.
-    pub fn leases_stale(&self) -> bool {
+    pub(crate) fn leases_stale(&self) -> bool {
         self.allocations.stale
     }
 
-    /// Whether everything is loaded and allocations are restored.
-    pub fn started(&self) -> bool {
-        self.allocations.started
-    }
-
     /// The numbers of allocated, failed and moving ports.
-    pub fn lease_counts(&self) -> (usize, usize, usize) {
+    pub(crate) fn lease_counts(&self) -> (usize, usize, usize) {
         (self.ipam.len(), self.allocations.refused.len(), self.allocations.moving.len())
     }
 
-    pub(super) fn owner_meta(&self, owner: &Owner) -> Option<&Meta> {
+    pub(in crate::world) fn owner_meta(&self, owner: &Owner) -> Option<&Meta> {
         match owner {
             Owner::Pod(namespace, name) | Owner::Attachment(namespace, name, _) => {
                 Some(&self.stored_pod(namespace, name)?.object.meta)
@@ -209,7 +207,7 @@ impl World {
 
     /// Processes the queued ports. Only a leader (`give`) allocates; a follower learns from the leader's IP
     /// objects.
-    pub fn settle_leases(&mut self, give: bool) {
+    pub(crate) fn settle_leases(&mut self, give: bool) {
         self.settle_leases_at(give, None);
     }
 
@@ -407,11 +405,12 @@ impl World {
                         && self.fits(&allocation, &demand.request)
                         && self.ipam.allocate(&demand.request).is_ok()
                 }
-                RequestState::Wait => {
+                // Without a row or an IP object, a restart would not find the address either.
+                RequestState::Wait if leftovers => {
                     self.allocations.waiting.insert(port.clone());
                     return;
                 }
-                RequestState::Refuse(_) => false,
+                RequestState::Wait | RequestState::Refuse(_) => false,
             };
             if inherited {
                 self.allocations.waiting.remove(port);
@@ -496,16 +495,13 @@ impl World {
 
     fn refuse(&mut self, port: &Arc<str>, error: &Error, subnets: Vec<Arc<str>>) {
         let asker = self.allocations.wanted.get(port).and_then(|owner| self.owner_meta(owner));
-        let error = super::holders::hide(
-            self,
-            &asker.map(|meta| meta.namespace.clone()).unwrap_or_default(),
-            error.clone(),
-        );
+        let error =
+            holders::hide(self, &asker.map(|meta| meta.namespace.clone()).unwrap_or_default(), error.clone());
         let refusal = Refusal { reason: error.reason().into(), message: error.to_string().into(), subnets };
         self.allocations.refused.insert(port.clone(), refusal);
     }
 
-    pub(super) fn free(&mut self, allocation: &Allocation) {
+    pub(in crate::world) fn free(&mut self, allocation: &Allocation) {
         self.emit_release(allocation);
         if !self.vip_returns(&allocation.port) {
             self.ipam.release(&allocation.port);
@@ -515,10 +511,7 @@ impl World {
         }
         self.allocations.exhausted.retain(|(subnets, _), _| !subnets.contains(&allocation.subnet));
         self.allocations.retry_in(&allocation.subnet);
-        // It counted towards a quota.
-        if crds::routed::is_segment(&allocation.subnet)
-            || self.stores().tenant_of(Kind::Subnet, &allocation.subnet).is_some()
-        {
+        if routed::counts_towards_quota(self, &allocation.subnet) {
             self.allocations.retry_refused();
         }
     }
@@ -536,7 +529,7 @@ impl World {
         }
     }
 
-    pub(super) fn fits(&self, allocation: &Allocation, request: &Request) -> bool {
+    pub(in crate::world) fn fits(&self, allocation: &Allocation, request: &Request) -> bool {
         let family = match request.family {
             Some(Family::V4) => allocation.v6.is_none(),
             Some(Family::V6) => allocation.v4.is_none(),

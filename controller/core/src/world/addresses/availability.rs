@@ -7,7 +7,6 @@ use std::sync::Arc;
 use crds::{keys, net};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelectorRequirement;
 
-use super::World;
 use super::allocations::Owner;
 use super::ip_requests::{Demand, RequestState};
 use crate::ipam::{Choice, Error, Request};
@@ -16,9 +15,12 @@ use crate::model::links;
 use crate::model::owner::GeneratedFor;
 use crate::model::settings::PoolSettings;
 use crate::model::watched::Node;
+use crate::world::World;
+use crate::world::tenants::probes;
+use crate::world::tenants::routed;
 
 /// Requirements that a node must all meet.
-pub(super) type Term = Vec<LabelSelectorRequirement>;
+pub(in crate::world) type Term = Vec<LabelSelectorRequirement>;
 
 /// Why a Subnet or IPPool gives no address on this node, or on any if that is not known.
 fn obstacle(kind: &str, settings: &PoolSettings<'_>, node: Option<&Node>) -> Option<String> {
@@ -54,7 +56,7 @@ fn pool_settings<'a>(world: &'a World, name: &str) -> Option<PoolSettings<'a>> {
 }
 
 impl World {
-    pub(super) fn narrow(&self, owner: &Owner, mut demand: Box<Demand>) -> RequestState {
+    pub(in crate::world) fn narrow(&self, owner: &Owner, mut demand: Box<Demand>) -> RequestState {
         let request = &mut demand.request;
         let narrowed = match owner {
             _ if demand.from.is_some() => Ok(()),
@@ -63,7 +65,7 @@ impl World {
                 let node = self.pod_view(namespace, name).and_then(|pod| self.nodes.get(&pod.node));
                 self.narrow_to(node.map(|node| &*node.object), request)
                     .and_then(|()| self.check_quota(namespace, request))
-                    .and_then(|()| check_block_quota(self, namespace, request))
+                    .and_then(|()| routed::check_block_quota(self, namespace, request))
             }
             // These name the address that they had before a restart.
             Owner::Vip(_) | Owner::Eip(_) | Owner::Nat(_) if request.v4.is_none() && request.v6.is_none() => {
@@ -73,12 +75,12 @@ impl World {
         };
         narrowed.map_or_else(
             |why| RequestState::Refuse(Error::Blocked(why)),
-            |()| super::probes::separate(self, owner, demand),
+            |()| probes::separate(self, owner, demand),
         )
     }
 
     /// The pools that serve all of a subnet's pods on the nodes that they select.
-    pub(super) fn rack_pools(&self, subnet: &str) -> impl Iterator<Item = &Arc<str>> {
+    pub(in crate::world) fn rack_pools(&self, subnet: &str) -> impl Iterator<Item = &Arc<str>> {
         self.pools.in_ipam.get(subnet).into_iter().flat_map(|pools| pools.keys()).filter(|name| {
             self.pools.objects.get(*name).is_some_and(|pool| pool.spec.namespaces.is_empty())
                 && pool_settings(self, name)
@@ -101,7 +103,11 @@ impl World {
         Some((subnet_settings(self, subnet)?, pool))
     }
 
-    pub(super) fn narrow_to(&self, node: Option<&Node>, request: &mut Request) -> Result<(), String> {
+    pub(in crate::world) fn narrow_to(
+        &self,
+        node: Option<&Node>,
+        request: &mut Request,
+    ) -> Result<(), String> {
         let of_choice = |choice: Choice| {
             choice.addresses().filter_map(|ip| self.sources_of(request, ip)).find_map(|(subnet, pool)| {
                 obstacle("subnet", &subnet, node).or_else(|| obstacle("IPPool", &pool?, node))
@@ -143,7 +149,7 @@ impl World {
     }
 
     /// The alternatives for a node that can serve a request.
-    pub(super) fn node_terms(&self, request: &Request) -> Vec<Term> {
+    pub(in crate::world) fn node_terms(&self, request: &Request) -> Vec<Term> {
         let term = |subnet: &PoolSettings<'_>, pool: Option<PoolSettings<'_>>| {
             let ready = self.provider_label(&subnet.meta.name).map(|key| LabelSelectorRequirement {
                 key,
@@ -196,29 +202,6 @@ impl World {
         }
         Ok(())
     }
-}
-
-/// The same quota for the blocks of a routed class. Without a class, the blocks are the only limit.
-fn check_block_quota(world: &World, namespace: &Arc<str>, request: &Request) -> Result<(), String> {
-    if !request.subnets.iter().any(|subnet| crds::routed::is_segment(subnet)) {
-        return Ok(());
-    }
-    let Some(class) = world.stores().class(namespace) else { return Ok(()) };
-
-    let pools = world.namespace_pools(namespace);
-    let usages =
-        pools.iter().filter_map(|pool| Some(world.ipam.pool_usage(crds::routed::segment_of(pool)?, pool)));
-    let used: u128 = usages.map(|usage| usage.v4_using.max(usage.v6_using)).sum();
-
-    let limit = class.spec.quota.addresses();
-    if used >= limit.into() {
-        return Err(format!(
-            "namespace {namespace} has used its {limit} addresses; delete unused pods, or raise quota.addresses of \
-             TenantNetworkClass {}",
-            class.meta.name
-        ));
-    }
-    Ok(())
 }
 
 /// Removes the alternatives that have an obstacle, and fails with the first if that leaves none.

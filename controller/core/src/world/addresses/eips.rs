@@ -9,19 +9,21 @@ use std::sync::Arc;
 use crds::keys;
 
 use super::allocations::Owner;
-use super::{ByName, ReadKey, Views, World, restore};
+use super::restore;
 use crate::ipam::{Error, Request, mac};
 use crate::model::links::{self, Link, OVN_EIP_USERS};
 use crate::model::projected::{Allocation, EXTERNAL_TAKES, EipType, EipView, VpcView};
 use crate::model::watched::{Object, OvnEip};
+use crate::world::subnets::defaults;
+use crate::world::{ByName, ReadKey, Views, World};
 
 /// All OvnEips.
 #[derive(Default)]
-pub(super) struct Eips {
-    pub(super) objects: ByName<Arc<OvnEip>>,
-    pub(super) views: Views<EipView>,
+pub(in crate::world) struct Eips {
+    pub(in crate::world) objects: ByName<Arc<OvnEip>>,
+    pub(in crate::world) views: Views<EipView>,
     /// Addresses of nodes' ports that are ready, by external subnet.
-    pub(super) peers: Views<Vec<Arc<Allocation>>>,
+    pub(in crate::world) peers: Views<Vec<Arc<Allocation>>>,
     /// OvnEips of type `lsp` by external subnet.
     nodes: ByName<BTreeSet<Arc<str>>>,
     /// Names of router ports in the database.
@@ -42,7 +44,7 @@ fn kind_of(eip: &OvnEip) -> Option<EipType> {
 }
 
 /// The allocation name, which is the port name if it has a switch port.
-pub(super) fn allocation_name(eip: &OvnEip) -> Arc<str> {
+pub(in crate::world) fn allocation_name(eip: &OvnEip) -> Arc<str> {
     match kind_of(eip) {
         Some(EipType::SwitchPort) => eip.meta.name.clone(),
         _ => format!("{PREFIX}{}", eip.meta.name).into(),
@@ -50,7 +52,7 @@ pub(super) fn allocation_name(eip: &OvnEip) -> Arc<str> {
 }
 
 /// External subnets that a Vpc's spec names.
-pub(super) fn externals(vpc: Option<&VpcView>, switch: &Arc<str>) -> Vec<Arc<str>> {
+pub(in crate::world) fn externals(vpc: Option<&VpcView>, switch: &Arc<str>) -> Vec<Arc<str>> {
     let Some(vpc) = vpc.filter(|vpc| !vpc.mirrored) else { return Vec::new() };
     let first = vpc.spec.enable_external.then(|| switch.clone());
     first.into_iter().chain(vpc.spec.extra_external_subnets.iter().map(|name| name.as_str().into())).collect()
@@ -69,7 +71,7 @@ impl Eips {
         port.strip_prefix(PREFIX).is_some_and(|name| self.rows.contains(name))
     }
 
-    pub(super) fn ready_peers(&self, subnet: &str) -> Option<Arc<Vec<Arc<Allocation>>>> {
+    pub(in crate::world) fn ready_peers(&self, subnet: &str) -> Option<Arc<Vec<Arc<Allocation>>>> {
         let ready = |name: &&Arc<str>| self.objects.get(*name).is_some_and(|eip| eip.status.ready);
         let nodes = self.nodes.get(subnet).into_iter().flatten().filter(ready);
         let peers: Vec<Arc<Allocation>> = nodes
@@ -96,7 +98,7 @@ impl World {
         }
     }
 
-    pub(super) fn set_eip(&mut self, eip: Arc<OvnEip>) {
+    pub(in crate::world) fn set_eip(&mut self, eip: Arc<OvnEip>) {
         let name = eip.meta.name.clone();
         let new = vec![self.subnet_of_eip(&eip)];
         let old = self.eips.objects.insert(name.clone(), eip.clone());
@@ -113,7 +115,7 @@ impl World {
         }
     }
 
-    pub(super) fn remove_eip(&mut self, name: &Arc<str>) {
+    pub(in crate::world) fn remove_eip(&mut self, name: &Arc<str>) {
         let Some(old) = self.eips.objects.remove(name) else { return };
         let before = vec![self.subnet_of_eip(&old)];
         self.note_externals(before, Vec::new());
@@ -122,7 +124,7 @@ impl World {
     }
 
     /// Counts the references that make a subnet an external network.
-    pub(super) fn note_externals(&mut self, old: Vec<Arc<str>>, new: Vec<Arc<str>>) {
+    pub(in crate::world) fn note_externals(&mut self, old: Vec<Arc<str>>, new: Vec<Arc<str>>) {
         for name in new {
             let count = self.externals.entry(name.clone()).or_default();
             *count += 1;
@@ -177,7 +179,7 @@ impl World {
     }
 
     /// Records a change of an object that may use an OvnEip.
-    pub(super) fn note_eip_user(&mut self, old: Option<&Object>, new: Option<&Object>) {
+    pub(in crate::world) fn note_eip_user(&mut self, old: Option<&Object>, new: Option<&Object>) {
         let users = [old, new].into_iter().flatten().filter(|user| OVN_EIP_USERS.contains(&user.kind()));
         for link in users.flat_map(links::of) {
             if let Link::Eip(eip) = link {
@@ -236,7 +238,7 @@ impl World {
         self.eips.peers.set(subnet, self.eips.ready_peers(subnet));
     }
 
-    pub(super) fn view_of_eip(&self, eip: &OvnEip) -> EipView {
+    pub(in crate::world) fn view_of_eip(&self, eip: &OvnEip) -> EipView {
         let (name, port) = (&eip.meta.name, allocation_name(eip));
         let kind = kind_of(eip);
         let owner = self.allocations.wanted.get(&port);
@@ -287,7 +289,7 @@ impl World {
     }
 
     /// A message if the spec differs from the immutable addresses.
-    pub(super) fn changed_eip(&self, eip: &OvnEip) -> Option<String> {
+    pub(in crate::world) fn changed_eip(&self, eip: &OvnEip) -> Option<String> {
         if !has_addresses(eip) {
             return None;
         }
@@ -319,7 +321,11 @@ impl World {
     }
 
     /// What an OvnEip asks for.
-    pub(super) fn eip_request(&self, eip: &OvnEip, request: Request) -> Result<Option<Request>, Error> {
+    pub(in crate::world) fn eip_request(
+        &self,
+        eip: &OvnEip,
+        request: Request,
+    ) -> Result<Option<Request>, Error> {
         let name = &eip.meta.name;
         let refuse = |text: String| Err(Error::InvalidRequest(format!("OvnEip {name}: {text}")));
         // A published address stays.
@@ -367,7 +373,7 @@ impl World {
         let Some(subnet) = self.subnet_views.get(name) else {
             return Some(format!("Subnet {name} does not exist; create it or change externalSubnet"));
         };
-        if !super::subnets::external(&self.config, name, &subnet.spec) {
+        if !defaults::external(&self.config, name, &subnet.spec) {
             return Some(format!(
                 "Subnet {name} cannot be used as an external network: {EXTERNAL_TAKES}; change \
                  externalSubnet"

@@ -3,14 +3,14 @@
 
 use std::sync::Arc;
 
-use crds::{names, net};
+use crds::net;
 
-use super::World;
 use crate::model::projected::SubnetView;
+use crate::world::World;
 
 impl World {
     /// Recomputes the interim gateway after a change of allocations, spec or router port.
-    pub(super) fn project_gateway(&mut self, subnet: &Arc<str>) {
+    pub(in crate::world) fn project_gateway(&mut self, subnet: &Arc<str>) {
         let Some(view) = self.subnet_views.get(subnet).cloned() else { return };
         // Once chosen, the interim gateway overrides what the database has.
         let said = view.serving.clone();
@@ -25,7 +25,7 @@ impl World {
     }
 
     fn routers_ip(&self, subnet: &str, view: &SubnetView) -> Option<Arc<str>> {
-        let ips = self.router_ips.get(&*names::router_port(&view.spec.vpc, subnet))?;
+        let ips = self.rows.router_port(&view.spec.vpc, subnet)?.ips;
         Some(ips.to_string().into()).filter(|text: &Arc<str>| !text.is_empty())
     }
 

@@ -6,27 +6,29 @@ use std::sync::Arc;
 use crds::{keys, net};
 
 use super::allocations::Owner;
-use super::{World, attachments, backups, networks, project, retain};
 use crate::ipam::{Choice, Error, PoolRequest, Request, entry_of, pool_request};
 use crate::model::compiled::Kind;
 use crate::model::port_options;
 use crate::model::projected::{Interface, PodView};
 use crate::model::watched::{Ip, Meta};
+use crate::world::subnets::networks;
+use crate::world::workloads::{attachments, backups, retain};
+use crate::world::{World, project};
 
 /// The longest name of a Kubernetes object.
 const MAX_NAME: usize = 253;
 
 /// A request, and the port whose allocation is handed over if it has one.
-pub(super) struct Demand {
-    pub(super) request: Request,
-    pub(super) from: Option<Arc<str>>,
+pub(in crate::world) struct Demand {
+    pub(in crate::world) request: Request,
+    pub(in crate::world) from: Option<Arc<str>>,
 }
 
 /// A request and the port whose allocation it takes over; `None` if it must wait.
-pub(super) type Requested = Result<Option<(Request, Option<Arc<str>>)>, Error>;
+pub(in crate::world) type Requested = Result<Option<(Request, Option<Arc<str>>)>, Error>;
 
 /// The outcome of building a request.
-pub(super) enum RequestState {
+pub(in crate::world) enum RequestState {
     Demand(Box<Demand>),
     /// The pod is unscheduled or terminating, or an object is still missing.
     Wait,
@@ -49,12 +51,12 @@ fn own(asked: Option<Result<Option<Request>, Error>>) -> RequestState {
 }
 
 impl World {
-    pub(super) fn ask(&self, port: &Arc<str>, owner: &Owner, uid: &Arc<str>) -> RequestState {
+    pub(in crate::world) fn ask(&self, port: &Arc<str>, owner: &Owner, uid: &Arc<str>) -> RequestState {
         let Some(meta) = self.owner_meta(owner) else { return RequestState::Wait };
         let request = Request {
             port: port.clone(),
             owner: uid.clone(),
-            avoid: self.node_ips.clone(),
+            avoid: self.node_index.ips().clone(),
             ..Request::default()
         };
         let ask: RequestState = match owner {
@@ -143,7 +145,12 @@ impl World {
         pod.terminating || (pod.node.is_empty() && self.ipam.lease(port).is_none())
     }
 
-    pub(super) fn pod_request(&self, pod: &PodView, meta: &Meta, mut request: Request) -> Requested {
+    pub(in crate::world) fn pod_request(
+        &self,
+        pod: &PodView,
+        meta: &Meta,
+        mut request: Request,
+    ) -> Requested {
         let (port, namespace, name) = (&request.port.clone(), &meta.namespace, &meta.name);
         let published = project::allocated(meta);
         if !published && self.is_early(pod, &request.port) {
@@ -220,7 +227,7 @@ impl World {
     }
 
     /// The request of a secondary interface. The namespace's IPPools do not apply.
-    pub(super) fn attachment_request(
+    pub(in crate::world) fn attachment_request(
         &self,
         (pod, meta): (&PodView, &Meta),
         provider: &Arc<str>,
@@ -295,7 +302,7 @@ impl World {
     }
 
     /// Pools bound to the namespace are mandatory, each in its own subnet.
-    pub(super) fn bound_pools(&self, request: &mut Request, namespace: &str, chosen: bool) {
+    pub(in crate::world) fn bound_pools(&self, request: &mut Request, namespace: &str, chosen: bool) {
         for pool in self.namespace_pools(namespace).iter() {
             let Some(subnet) = self.pools.subnet_of_pool(pool) else { continue };
             if request.subnets.contains(&subnet) {
@@ -308,12 +315,12 @@ impl World {
     }
 
     /// The request of a user's IP object: its addresses, or any if it has none.
-    pub(super) fn reservation_request(&self, ip: &Ip) -> Result<Request, Error> {
+    pub(in crate::world) fn reservation_request(&self, ip: &Ip) -> Result<Request, Error> {
         let (port, spec) = (&ip.meta.name, &ip.spec);
         let request = Request {
             port: port.clone(),
             subnets: vec![spec.subnet.clone()],
-            avoid: self.node_ips.clone(),
+            avoid: self.node_index.ips().clone(),
             ..Request::default()
         };
         let problem = |text: &str| {
@@ -341,7 +348,7 @@ impl World {
     ///
     /// # Errors
     /// Why the first subnet is unusable, if all are.
-    pub(super) fn serving(
+    pub(in crate::world) fn serving(
         &self,
         port: &str,
         source: &str,
@@ -386,7 +393,7 @@ impl World {
     }
 
     /// The namespace's usable subnets; all of them if none is usable, so that the error names them.
-    pub(super) fn candidates(&self, namespace: &str) -> Vec<Arc<str>> {
+    pub(in crate::world) fn candidates(&self, namespace: &str) -> Vec<Arc<str>> {
         let bound = self.namespace_subnets(namespace);
         let usable = |name: &&Arc<str>| {
             self.subnet_views.get(*name).is_some_and(|s| s.supported && s.invalid.is_none() && !s.deleting)

@@ -3,32 +3,33 @@
 use crds::keys;
 
 use super::allocations::Owner;
-use super::{World, nat};
+use super::nat;
 use crate::ipam::Error;
 use crate::model::compiled::Kind;
 use crate::model::review::Missing;
 use crate::model::watched::{Meta, Object};
+use crate::world::World;
 
-pub(super) fn vpc(world: &World, name: &str) -> Option<Missing> {
+pub(in crate::world) fn vpc(world: &World, name: &str) -> Option<Missing> {
     let is_missing = !name.is_empty() && *name != *world.config.cluster_router && world.vpc(name).is_none();
     is_missing.then(|| Missing::object(Kind::Vpc, name))
 }
 
 /// The Subnet, or the Vpc that it waits for.
-pub(super) fn subnet(world: &World, name: &str) -> Option<Missing> {
+pub(in crate::world) fn subnet(world: &World, name: &str) -> Option<Missing> {
     match world.subnet_views.get(name) {
         Some(view) => view.invalid.as_ref().and_then(|_| vpc(world, &view.spec.vpc)),
         None => Some(Missing::object(Kind::Subnet, name)),
     }
 }
 
-pub(super) fn pool(world: &World, error: &Error) -> Option<Missing> {
+pub(in crate::world) fn pool(world: &World, error: &Error) -> Option<Missing> {
     let Error::NoPool { pool, .. } = error else { return None };
     world.ippool(pool).is_none().then(|| Missing::object(Kind::IpPool, pool))
 }
 
 /// What an object that holds an address waits for.
-pub(super) fn of_address(world: &World, object: &Object, error: &Error) -> Option<Missing> {
+pub(in crate::world) fn of_address(world: &World, object: &Object, error: &Error) -> Option<Missing> {
     if !matches!(error, Error::Blocked(_) | Error::NoSubnet(_)) {
         return None;
     }
@@ -41,8 +42,9 @@ pub(super) fn of_address(world: &World, object: &Object, error: &Error) -> Optio
     }
 }
 
-/// What the subnet of a pod's interface lacks: the one that it names, that of its pool, or its usual one.
-pub(super) fn subnet_of_pod(world: &World, pod: &Meta, owner: &Owner) -> Option<Missing> {
+/// Finds the missing object that a pod's interface needs for its subnet. That subnet is the one that the pod names, that
+/// of its IPPool, or its usual one.
+pub(in crate::world) fn subnet_of_pod(world: &World, pod: &Meta, owner: &Owner) -> Option<Missing> {
     let (provider, usual) = match owner {
         Owner::Attachment(_, _, provider) => (&**provider, world.subnets_of_provider(provider)),
         _ => (keys::DEFAULT_PROVIDER, world.candidates(&pod.namespace)),

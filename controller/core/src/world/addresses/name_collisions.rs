@@ -10,12 +10,12 @@ use std::sync::Arc;
 use crds::{keys, names};
 
 use super::allocations::Owner;
-use super::{ReadKey, World, project};
 use crate::model::watched::Subnet;
+use crate::world::{ReadKey, World, project};
 
 impl World {
     /// Why a pod's default interface cannot have its port name. `base` is the name of the pod or its VM.
-    pub(super) fn port_taken(&self, namespace: &str, base: &str) -> Option<String> {
+    pub(in crate::world) fn port_taken(&self, namespace: &str, base: &str) -> Option<String> {
         let port = names::pod_port(base, namespace, keys::DEFAULT_PROVIDER);
         let whose = if let Some(node) = self.node_collision(&port) {
             format!("node {node}; rename the pod")
@@ -60,7 +60,7 @@ impl World {
     }
 
     /// Re-evaluates pods after a subnet's port names change.
-    pub(super) fn subnet_names(&mut self, old: Option<&Subnet>, new: Option<&Subnet>) {
+    pub(in crate::world) fn subnet_names(&mut self, old: Option<&Subnet>, new: Option<&Subnet>) {
         let of = |world: &Self, subnet: &Subnet| {
             let (name, spec) = (&subnet.meta.name, &subnet.spec);
             [
@@ -79,7 +79,7 @@ impl World {
     }
 
     /// Gives a port name to an owner that outranks pods.
-    pub(super) fn claim(&mut self, port: &Arc<str>, owner: Owner) {
+    pub(in crate::world) fn claim(&mut self, port: &Arc<str>, owner: Owner) {
         match self.allocations.wanted.insert(port.clone(), owner) {
             Some(Owner::Pod(..)) => {
                 // The new owner does not inherit the address.
@@ -94,7 +94,7 @@ impl World {
     }
 
     /// Re-evaluates the pod with this port name after another owner takes or frees it.
-    pub(super) fn reconsider_name(&mut self, port: &str) {
+    pub(in crate::world) fn reconsider_name(&mut self, port: &str) {
         let Some((name, namespace)) = port.rsplit_once('.') else { return };
         let (namespace, name): (Arc<str>, Arc<str>) = (namespace.into(), name.into());
         let mut pods = self.vms.pods_of_vm(&(namespace.clone(), name.clone()));

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use crds::{keys, net};
 
 use super::allocations::Owner;
-use super::{ReadKey, World};
 use crate::ipam::{Error, Family, Request};
 use crate::model::kinds::Typed;
 use crate::model::projected::nat_port;
 use crate::model::watched::{DEFAULT_EXTERNAL_SUBNET, IptablesEip, Object};
+use crate::world::{ReadKey, World};
 
 /// Its subnet, which the label fixes once it has an address.
-pub(super) fn subnet_of(eip: &IptablesEip) -> &str {
+pub(in crate::world) fn subnet_of(eip: &IptablesEip) -> &str {
     let label = eip.meta.labels.get(keys::SUBNET_LABEL);
     match label.filter(|name| !eip.status.ip.is_empty() && !name.is_empty()) {
         Some(name) => name,
@@ -28,7 +28,7 @@ fn addresses(eip: &IptablesEip) -> [&str; 3] {
 }
 
 /// Whether it names its address, which then goes before dynamic requests.
-pub(super) fn is_static(eip: &IptablesEip) -> bool {
+pub(in crate::world) fn is_static(eip: &IptablesEip) -> bool {
     addresses(eip) != [""; 3]
 }
 
@@ -38,7 +38,7 @@ impl World {
     }
 
     /// Records a change of an object, if it is an IptablesEIP.
-    pub(super) fn note_nat_address(&mut self, old: Option<&Object>, new: Option<&Object>) {
+    pub(in crate::world) fn note_nat_address(&mut self, old: Option<&Object>, new: Option<&Object>) {
         let [old, new] = [old, new].map(|object| object.and_then(IptablesEip::of));
         let [before, now] =
             [old, new].map(|eip| eip.map(|eip| (&eip.meta.uid, subnet_of(eip), addresses(eip))));
@@ -62,7 +62,11 @@ impl World {
     }
 
     /// Requests an IptablesEIP's current address, else those in its spec, else any of one family.
-    pub(super) fn nat_request(&self, eip: &IptablesEip, request: Request) -> Result<Option<Request>, Error> {
+    pub(in crate::world) fn nat_request(
+        &self,
+        eip: &IptablesEip,
+        request: Request,
+    ) -> Result<Option<Request>, Error> {
         let (name, subnet) = (&eip.meta.name, subnet_of(eip));
         let Some(view) = self.subnet_views.get(subnet) else {
             return Err(Error::Blocked(format!(

@@ -5,16 +5,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crds::spec::{Extended, PoolFields};
 use crds::{IpPoolSpec, names, net};
 use ipnet::IpNet;
 
-use super::{ByName, Views, World};
 use crate::ipam::{PoolSpec, Ranges};
 use crate::model::projected::{IpPoolView, PoolUsage};
 use crate::model::validate::accepted;
 use crate::model::watched::IpPool;
 use crate::stores::Relation;
+use crate::world::{ByName, Views, World};
 
 /// Reason of conditions about a pool that can't be used.
 const FAILED: &str = "UpdateIPAMFailed";
@@ -25,27 +24,27 @@ const MOST_CHOSEN: u64 = 4096;
 
 /// All pools.
 #[derive(Default)]
-pub(super) struct Pools {
-    pub(super) objects: ByName<Arc<IpPool>>,
-    pub(super) views: Views<IpPoolView>,
-    pub(super) usage: Views<PoolUsage>,
-    pub(super) by_namespace: Views<Vec<Arc<str>>>,
+pub(in crate::world) struct Pools {
+    pub(in crate::world) objects: ByName<Arc<IpPool>>,
+    pub(in crate::world) views: Views<IpPoolView>,
+    pub(in crate::world) usage: Views<PoolUsage>,
+    pub(in crate::world) by_namespace: Views<Vec<Arc<str>>>,
     /// Each pool's subnet, the name of its address set, and the namespaces that it binds.
     subnets: Relation<Arc<str>, Arc<str>>,
     sets: Relation<Arc<str>, String>,
     namespaces: Relation<Arc<str>, Arc<str>>,
     /// The valid pools of each subnet, as IPAM has them.
-    pub(super) in_ipam: ByName<BTreeMap<Arc<str>, PoolSpec>>,
+    pub(in crate::world) in_ipam: ByName<BTreeMap<Arc<str>, PoolSpec>>,
     /// The invalid pools of each subnet.
     broken: ByName<BTreeSet<Arc<str>>>,
     /// Subnets with a terminating pool.
-    pub(super) terminating_subnets: BTreeSet<Arc<str>>,
+    pub(in crate::world) terminating_subnets: BTreeSet<Arc<str>>,
     /// Subnets with a pool whose preallocation is incomplete.
-    pub(super) lacking: BTreeSet<Arc<str>>,
+    pub(in crate::world) lacking: BTreeSet<Arc<str>>,
     /// Subnets with a new or edited pool. A list of many pools recomputes each subnet once.
-    pub(super) stale: BTreeSet<Arc<str>>,
+    pub(in crate::world) stale: BTreeSet<Arc<str>>,
     /// Namespaces whose pools have changed. A block decides its namespace's subnet.
-    pub(super) rebound: BTreeSet<Arc<str>>,
+    pub(in crate::world) rebound: BTreeSet<Arc<str>>,
 }
 
 impl Pools {
@@ -75,7 +74,7 @@ impl Pools {
     }
 
     /// The subnet of a pool.
-    pub(super) fn subnet_of_pool(&self, pool: &str) -> Option<Arc<str>> {
+    pub(in crate::world) fn subnet_of_pool(&self, pool: &str) -> Option<Arc<str>> {
         Some(self.views.get(pool)?.subnet.clone())
     }
 }
@@ -90,12 +89,12 @@ fn is_ready(pool: &IpPool) -> bool {
     pool.status.conditions.iter().any(|c| c.r#type == "Ready" && c.status == "True")
 }
 
-fn accepted_spec(pool: &IpPool) -> Option<Extended<IpPoolSpec, PoolFields>> {
+fn accepted_spec(pool: &IpPool) -> Option<IpPoolSpec> {
     accepted::restore(pool.status.accepted_spec.as_ref()?, &pool.spec)
 }
 
 impl World {
-    pub(super) fn set_pool(&mut self, pool: Arc<IpPool>) {
+    pub(in crate::world) fn set_pool(&mut self, pool: Arc<IpPool>) {
         let (name, subnet) = (pool.meta.name.clone(), Arc::<str>::from(&*pool.spec.subnet));
         let old = self.pools.objects.insert(name.clone(), pool.clone());
         let decides = |pool: &IpPool| {
@@ -110,7 +109,7 @@ impl World {
         for subnet in moved.into_iter().chain([subnet]) {
             self.pools.stale.insert(subnet.clone());
             // The usage of an invalid pool follows from its spec.
-            self.usage_stale.insert(subnet);
+            self.usage.mark_stale(subnet);
         }
         self.project_colliding_pools(&name);
     }
@@ -124,7 +123,7 @@ impl World {
         }
     }
 
-    pub(super) fn remove_pool(&mut self, name: &Arc<str>) {
+    pub(in crate::world) fn remove_pool(&mut self, name: &Arc<str>) {
         let Some(pool) = self.pools.objects.remove(name) else { return };
         self.pools.subnets.set(name, []);
         self.pools.sets.set(name, []);
@@ -135,7 +134,7 @@ impl World {
     }
 
     /// Recomputes all pools of a subnet; their validity depends on each other and on the subnet.
-    pub(super) fn project_pools(&mut self, subnet: &Arc<str>) {
+    pub(in crate::world) fn project_pools(&mut self, subnet: &Arc<str>) {
         let mut order: Vec<Arc<IpPool>> = self
             .pools
             .subnets
@@ -217,7 +216,7 @@ impl World {
         if !changed {
             return;
         }
-        self.usage_stale.insert(subnet.clone());
+        self.usage.mark_stale(subnet.clone());
         self.allocations.retry_refused();
     }
 
@@ -228,7 +227,7 @@ impl World {
     }
 
     /// Validates a pool. Returns its IPAM spec, and the new `spec.ips` if addresses were preallocated.
-    pub(super) fn check_pool(
+    pub(in crate::world) fn check_pool(
         &self,
         subnet: &Arc<str>,
         pool: &IpPool,
@@ -303,7 +302,7 @@ impl World {
             *ranges = Ranges::parse(fill.iter().map(|text| &**text))?;
             return Ok(Some(fill));
         }
-        let chosen = self.ipam.choose_free(subnet, ranges, size, &taken, &self.node_ips);
+        let chosen = self.ipam.choose_free(subnet, ranges, size, &taken, self.node_index.ips());
         if chosen.as_ref().is_some_and(Vec::is_empty) {
             return Ok(None);
         }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use crds::{keys, names};
 
-use super::{ByName, ReadKey, World};
 use crate::model::port_options::{self, PortVip};
 use crate::model::watched::StringMap;
+use crate::world::{ByName, ReadKey, World};
 
 /// Namespace and name.
 type Name = (Arc<str>, Arc<str>);
@@ -16,7 +16,7 @@ type Listed = (Arc<str>, Arc<str>);
 
 /// Who lists what.
 #[derive(Default)]
-pub(super) struct PortVips {
+pub(in crate::world) struct PortVips {
     /// Addresses and ports of a pod; pods that list none are not here.
     of_pod: BTreeMap<Name, BTreeSet<Listed>>,
     /// Ports by address, counted per pod, since the pods of a VM share its ports.
@@ -32,12 +32,12 @@ fn listed(requests: &StringMap) -> impl Iterator<Item = Arc<str>> + '_ {
 
 impl PortVips {
     /// Ports that list an address.
-    pub(super) fn ports(&self, address: &str) -> BTreeSet<Arc<str>> {
+    pub(in crate::world) fn ports(&self, address: &str) -> BTreeSet<Arc<str>> {
         self.ports.get(address).into_iter().flat_map(|ports| ports.keys().cloned()).collect()
     }
 
     /// All of them, by address.
-    pub(super) fn all(&self) -> &ByName<ByName<usize>> {
+    pub(in crate::world) fn all(&self) -> &ByName<ByName<usize>> {
         &self.ports
     }
 
@@ -73,7 +73,7 @@ impl PortVips {
 
 impl World {
     /// A pod or its interfaces have changed, or it is gone.
-    pub(super) fn note_port_vips(&mut self, namespace: &Arc<str>, name: &Arc<str>) {
+    pub(in crate::world) fn note_port_vips(&mut self, namespace: &Arc<str>, name: &Arc<str>) {
         let mut new = BTreeSet::new();
         if let Some(pod) = self.pod_view(namespace, name).filter(|pod| pod.wants_network) {
             let interfaces = self.interfaces(namespace, name);

@@ -5,19 +5,20 @@ use std::sync::Arc;
 use crds::names;
 
 use super::allocations::Owner;
-use super::{World, restore};
+use super::restore;
 use crate::ipam::{Error, Request};
 use crate::model::projected::Allocation;
 use crate::model::watched::Subnet;
+use crate::world::World;
 
 /// The status says that the subnet has one.
-pub(super) fn has(subnet: &Subnet) -> bool {
+pub(in crate::world) fn has(subnet: &Subnet) -> bool {
     !subnet.status.mcast_querier_ip.is_empty()
 }
 
 impl World {
     /// Requests or releases the address after a change of the subnet.
-    pub(super) fn want_querier(&mut self, subnet: &Arc<str>) {
+    pub(in crate::world) fn want_querier(&mut self, subnet: &Arc<str>) {
         let wanted = self.subnet_views.get(subnet).is_some_and(|view| {
             view.spec.enable_multicast_snoop && view.supported && view.is_ovn() && !view.deleting
         });

@@ -6,13 +6,15 @@ use crds::net::DualIps;
 use crds::{keys, names};
 
 use super::allocations::Owner;
-use super::{World, attachments, project, retain};
 use crate::ipam::mac;
 use crate::model::projected::AllocationStatus;
 use crate::model::watched::Ip;
+use crate::world::database_rows::RouterPort;
+use crate::world::workloads::{attachments, retain};
+use crate::world::{World, project};
 
 impl World {
-    pub(super) fn set_ip(&mut self, ip: Arc<Ip>) {
+    pub(in crate::world) fn set_ip(&mut self, ip: Arc<Ip>) {
         let name = ip.meta.name.clone();
         self.note_record(&ip);
         self.note_holder(&ip.spec.subnet);
@@ -32,15 +34,10 @@ impl World {
         let held = matches!(self.allocations.state(&self.ipam, port), AllocationStatus::Held(_));
         // The row belongs to the name's previous owner and must be removed first.
         let before = self.allocations.moving.contains(port);
-        let kept = elsewhere || (published && !held && !before);
-        let changed =
-            if kept { self.foreign_ports.insert(port.clone()) } else { self.foreign_ports.remove(port) };
-        if changed {
-            self.foreign_changes.push((port.clone(), kept));
-        }
+        self.rows.set_protected(port, elsewhere || (published && !held && !before));
     }
 
-    pub(super) fn remove_ip(&mut self, name: &Arc<str>) {
+    pub(in crate::world) fn remove_ip(&mut self, name: &Arc<str>) {
         if let Some(ip) = self.ips.remove(name) {
             self.note_holder(&ip.spec.subnet);
             self.note_vm_record(&ip);
@@ -53,7 +50,7 @@ impl World {
     }
 
     /// A port row appeared in the replica, or the last of that name is gone.
-    pub fn port_row(&mut self, name: Arc<str>, present: bool) {
+    pub(crate) fn port_row(&mut self, name: Arc<str>, present: bool) {
         let changed = if present {
             self.allocations.rows.insert(name.clone())
         } else {
@@ -79,19 +76,12 @@ impl World {
 
     /// Records the MAC and addresses of a router port, or its deletion. No port on its switch may have that
     /// MAC.
-    pub fn router_port_row(&mut self, name: &str, row: Option<(&str, DualIps)>) {
+    pub(crate) fn router_port_row(&mut self, name: &str, row: Option<(&str, DualIps)>) {
         self.note_router_port(name, row.is_some());
-        match &row {
-            Some((_, ips)) => self.router_ips.insert(name.into(), *ips),
-            None => self.router_ips.remove(name),
-        };
-        let mac = row.and_then(|(mac, _)| mac::parse(mac));
-        match mac {
-            Some(mac) => self.router_macs.insert(name.into(), mac),
-            None => self.router_macs.remove(name),
-        };
-        let Some(subnet) = self.router_ports.owners(name).next_back().cloned() else { return };
-        self.ipam.set_router_mac(&subnet, mac);
+        let row = row.map(|(mac, ips)| RouterPort { mac: mac::parse(mac), ips });
+        let Some(subnet) = self.rows.set_router_port(name, row) else { return };
+
+        self.ipam.set_router_mac(&subnet, row.and_then(|row| row.mac));
         self.project_gateway(&subnet);
         let vips = self.vips.objects.iter();
         let concerned =
@@ -102,7 +92,7 @@ impl World {
     }
 
     /// Whether the port's address has been published to its owner.
-    pub(super) fn published(&self, port: &str) -> bool {
+    pub(in crate::world) fn published(&self, port: &str) -> bool {
         let Some(owner) = self.allocations.wanted.get(port) else { return false };
         let Some(meta) = self.owner_meta(owner) else { return false };
         match owner {
@@ -132,12 +122,12 @@ impl World {
             let deleting = ip.meta.deleting_at.is_some();
             if needed { deleting } else { (other || !row) && (deleting || is_generated(ip)) }
         });
-        self.orphans.set(name, orphan.map(|ip| ip.meta.uid.clone()));
+        self.rows.set_orphan(name, orphan.map(|ip| ip.meta.uid.clone()));
     }
 }
 
 /// Made for a pod's default interface or a node, and not kept by a user.
-pub(super) fn is_generated(ip: &Ip) -> bool {
+pub(in crate::world) fn is_generated(ip: &Ip) -> bool {
     !retain::reserved(ip) && !belongs_elsewhere(ip)
 }
 
@@ -157,6 +147,6 @@ fn belongs_elsewhere(ip: &Ip) -> bool {
 }
 
 /// It records the address of an underlay subnet's router port.
-pub(super) fn is_u2o(ip: &Ip) -> bool {
+pub(in crate::world) fn is_u2o(ip: &Ip) -> bool {
     ip.meta.name == ip.spec.pod_name && ip.meta.name.starts_with(names::U2O_PREFIX)
 }

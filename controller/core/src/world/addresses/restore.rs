@@ -9,14 +9,16 @@ use crds::{keys, net};
 use super::allocations::Owner;
 use super::ip_requests::{Demand, RequestState};
 use super::standby::Unconfirmed;
-use super::{ReadKey, World, attachments, backups, retain};
 use crate::ipam::{Family, Request, mac};
 use crate::model::projected::Allocation;
 use crate::model::watched::{Ip, Meta};
+use crate::world::tenants::probes;
+use crate::world::workloads::{attachments, backups, retain};
+use crate::world::{ReadKey, World};
 
 /// The fields of a `Logical_Switch_Port` row that a restore needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PortRow {
+pub(crate) struct PortRow {
     /// Port name.
     pub name: Arc<str>,
     /// Name of the switch that holds it.
@@ -32,7 +34,7 @@ impl World {
     /// Pod authors can write annotations, so those count only as far as the port's row or IP object confirms
     /// them. Rows come before IP objects, which a deposed leader may have created, and wanted ports before
     /// leftovers. Unconfirmed annotations come last, and are checked like any static request.
-    pub fn restore_leases(&mut self, rows: &[PortRow]) {
+    pub(crate) fn restore_leases(&mut self, rows: &[PortRow]) {
         let known = self.allocations.wanted.keys().chain(self.ips.keys());
         let held = self.ipam.leases().map(|allocation| &allocation.port);
         self.allocations.at_gateway.clear();
@@ -117,7 +119,7 @@ impl World {
             }
         }
         self.restore_nat();
-        ports.iter().for_each(|port| super::probes::index(self, port));
+        ports.iter().for_each(|port| probes::index(self, port));
         unconfirmed.iter().for_each(|allocation| self.request_again(allocation));
         self.restore_gateways();
         for old in before {
@@ -159,7 +161,7 @@ impl World {
     }
 
     /// A failure loses nothing: a live port requests its address again and then gets the error.
-    pub(super) fn restore(&mut self, allocation: Allocation) {
+    pub(in crate::world) fn restore(&mut self, allocation: Allocation) {
         if self.ipam.lease(&allocation.port).is_none() && self.ipam.restore(&allocation).is_ok() {
             self.changed.insert(ReadKey::Lease(allocation.port));
         }
@@ -230,7 +232,7 @@ impl World {
     }
 
     /// Whether the subnet's ports are OVN ports. An unknown subnet counts as OVN's.
-    pub(super) fn of_ovn(&self, subnet: &str) -> bool {
+    pub(in crate::world) fn of_ovn(&self, subnet: &str) -> bool {
         self.subnet_views.get(subnet).is_none_or(|view| view.is_ovn())
     }
 
@@ -302,7 +304,7 @@ impl World {
     }
 }
 
-pub(super) fn allocation(
+pub(in crate::world) fn allocation(
     port: Arc<str>,
     subnet: &str,
     ips: &str,

@@ -19,17 +19,17 @@ pub(super) struct Retries {
 }
 
 impl Retries {
-    pub(super) fn want(&mut self) {
+    pub(in crate::world) fn want(&mut self) {
         (self.wanted, self.urgent_wanted) = (true, true);
     }
 
     /// When a postponed retry is due.
-    pub(super) fn wake_at(&self) -> Option<u64> {
+    pub(in crate::world) fn wake_at(&self) -> Option<u64> {
         self.wanted.then_some(self.not_before_ms)
     }
 
     /// Those of the `ports` to try now. Without a time, nothing is postponed.
-    pub(super) fn take<'a>(
+    pub(in crate::world) fn take<'a>(
         &mut self,
         now_ms: Option<u64>,
         ports: impl Iterator<Item = &'a Arc<str>>,

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::World;
 use super::allocations::Owner;
+use crate::world::World;
 
 /// A follower restores again once this many ports have changed. Tests have few ports.
 const MOST_CHANGES: usize = if cfg!(test) { 3 } else { 2000 };
@@ -21,7 +21,7 @@ pub(super) enum Unconfirmed {
 }
 
 impl Unconfirmed {
-    pub(super) fn add(&mut self, port: &Arc<str>) {
+    pub(in crate::world) fn add(&mut self, port: &Arc<str>) {
         if let Self::Only { ports, .. } = self {
             ports.insert(port.clone());
         }

@@ -3,14 +3,14 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::World;
 use super::allocations::Owner;
 use crate::ipam::{Error, Request};
 use crate::model::capacity::RESERVED_PORTS;
+use crate::world::World;
 
 /// The ports that have an address but no row yet.
 #[derive(Default)]
-pub(super) struct UnwrittenPorts {
+pub(in crate::world) struct UnwrittenPorts {
     subnets: HashMap<Arc<str>, Arc<str>>,
     counts: HashMap<Arc<str>, usize>,
 }

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use crds::{names, net};
 
 use super::allocations::Owner;
-use super::{World, restore};
+use super::restore;
 use crate::ipam::{Error, Request};
 use crate::model::projected::{Allocation, SubnetView};
+use crate::world::World;
 
 impl World {
     /// Requests or releases the address after a change of the subnet.
-    pub(super) fn want_u2o(&mut self, subnet: &Arc<str>, old: Option<&SubnetView>) {
+    pub(in crate::world) fn want_u2o(&mut self, subnet: &Arc<str>, old: Option<&SubnetView>) {
         let port = |view: &SubnetView| -> Option<Arc<str>> {
             view.is_u2o().then(|| names::u2o_interconnection(&view.spec.vpc, subnet).into())
         };
@@ -45,7 +46,15 @@ impl World {
 
     /// Per family the address in the spec, else the current one, else any.
     pub(super) fn u2o_request(&self, subnet: &Arc<str>, request: Request) -> Result<Request, Error> {
-        let subnets = self.serving(&request.port, "u2oInterconnection", vec![subnet.clone()])?;
+        // A terminating subnet gives no new address, but a restart would restore the one in its status.
+        let is_terminating =
+            self.subnet_views.get(subnet).is_some_and(|view| view.deleting && view.invalid.is_none());
+        let subnets = if is_terminating && self.u2o_in_status(&request.port, subnet).is_some() {
+            vec![subnet.clone()]
+        } else {
+            self.serving(&request.port, "u2oInterconnection", vec![subnet.clone()])?
+        };
+
         let spec = self.subnet(subnet).map(|view| view.spec.clone()).unwrap_or_default();
         let asked = net::parse_dual_ips(&spec.u2o_interconnection_ip)
             .map_err(|error| Error::InvalidRequest(format!("u2oInterconnectionIP: {error}")))?;

@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::World;
+use crate::ipam::Ipam;
 use crate::model::dependencies::{ReadKey, StoreKey};
 use crate::model::projected::Usage;
+use crate::model::verify::Differences;
+use crate::world::{Views, World};
 
 /// The most ports that a terminating subnet names.
 const HOLDERS: usize = 5;
@@ -30,31 +32,86 @@ fn has_turn(usage: &Usage, nodes: usize, last_ms: u64, now_ms: u64) -> bool {
     period <= USAGE_EVERY_MS || last_ms / period != now_ms / period
 }
 
+#[derive(Default)]
+pub(in crate::world) struct UsageState {
+    /// The usage that units see.
+    published: Views<Usage>,
+    /// Subnets whose usage may have changed since it was published.
+    stale: BTreeSet<Arc<str>>,
+    /// Subnets that were reconfigured since the last update. They do not wait for their turn.
+    reconfigured: BTreeSet<Arc<str>>,
+    updated_at_ms: Option<u64>,
+}
+
+impl UsageState {
+    pub(in crate::world) fn get(&self, subnet: &str) -> Arc<Usage> {
+        self.published.get(subnet).cloned().unwrap_or_default()
+    }
+
+    pub(in crate::world) fn mark_stale(&mut self, subnet: Arc<str>) {
+        self.stale.insert(subnet);
+    }
+
+    pub(in crate::world) fn mark_reconfigured(&mut self, subnet: Arc<str>) {
+        self.reconfigured.insert(subnet);
+    }
+
+    pub(in crate::world) fn forget(&mut self, subnet: &Arc<str>) {
+        self.published.set(subnet, None);
+    }
+
+    pub(in crate::world) fn take_changed(&mut self) -> impl Iterator<Item = ReadKey> {
+        self.published.take_changed().map(ReadKey::Usage)
+    }
+
+    pub(in crate::world) fn wake_at(&self, now_ms: u64) -> Option<u64> {
+        (!self.stale.is_empty()).then(|| self.due(now_ms))
+    }
+
+    fn due(&self, now_ms: u64) -> u64 {
+        let many = USAGE_EACH_MS * self.stale.len() as u64;
+        self.updated_at_ms.map_or(now_ms, |at| at + many.clamp(USAGE_EVERY_MS, USAGE_LONGEST_MS))
+    }
+
+    /// Compares with the allocations, unless an update is still due.
+    pub(in crate::world) fn verify(&self, ipam: &Ipam, found: &mut Differences) {
+        if !self.stale.is_empty() {
+            return;
+        }
+
+        for (subnet, published) in &*self.published {
+            // Holders are only listed for a terminating subnet.
+            let published = Usage { holders: Vec::new(), ..(**published).clone() };
+            found.same(|| format!("usage of {subnet}"), &published, &ipam.usage(subnet));
+        }
+    }
+}
+
 impl World {
     /// Updates subnet usage when it is due. Called with every input.
-    pub fn project_usage(&mut self, now_ms: u64) {
+    pub(crate) fn project_usage(&mut self, now_ms: u64) {
         let changed = self.ipam.take_changed();
         changed.iter().for_each(|subnet| self.project_gateway(subnet));
         self.changed.extend(changed.iter().map(|subnet| ReadKey::Store(StoreKey::Holders(subnet.clone()))));
-        self.usage_stale.extend(changed);
-        self.usage_stale.extend(self.ipam.take_changed());
-        let reconfigured = std::mem::take(&mut self.reconfigured);
-        if self.usage_stale.is_empty() {
+        self.usage.stale.extend(changed);
+        self.usage.stale.extend(self.ipam.take_changed());
+        let reconfigured = std::mem::take(&mut self.usage.reconfigured);
+        if self.usage.stale.is_empty() {
             return;
         }
         // Do not delay what blocks a deletion, or who holds a new gateway address.
         let at_once =
             self.terminating_subnets.iter().chain(&self.pools.terminating_subnets).chain(&reconfigured);
         let mut now =
-            BTreeSet::from_iter(at_once.filter(|subnet| self.usage_stale.contains(*subnet)).cloned());
-        if self.usage_due(now_ms) <= now_ms {
-            let last_ms = self.usage_at_ms.replace(now_ms).unwrap_or_default();
+            BTreeSet::from_iter(at_once.filter(|subnet| self.usage.stale.contains(*subnet)).cloned());
+        if self.usage.due(now_ms) <= now_ms {
+            let last_ms = self.usage.updated_at_ms.replace(now_ms).unwrap_or_default();
             let is_due =
                 |subnet: &&Arc<str>| has_turn(&self.usage(subnet), self.nodes.len(), last_ms, now_ms);
-            now.extend(self.usage_stale.iter().filter(is_due).cloned());
+            now.extend(self.usage.stale.iter().filter(is_due).cloned());
         }
         for subnet in now {
-            self.usage_stale.remove(&subnet);
+            self.usage.stale.remove(&subnet);
             let mut usage = self.ipam.usage(&subnet);
             if self.subnet_views.get(&subnet).is_some_and(|view| view.deleting) {
                 let mut first: BTreeSet<Arc<str>> = self.ipam.holders(&subnet, HOLDERS).into_iter().collect();
@@ -66,7 +123,7 @@ impl World {
                 }
                 usage.holders = first.into_iter().take(HOLDERS).collect();
             }
-            self.usage.set(&subnet, Some(Arc::new(usage)));
+            self.usage.published.set(&subnet, Some(Arc::new(usage)));
             if self.pools.lacking.contains(&subnet) {
                 // A pool's preallocation may succeed now.
                 self.project_pools(&subnet);
@@ -76,13 +133,8 @@ impl World {
     }
 
     /// The usage that units see is the current one.
-    pub fn usage_settled(&self) -> bool {
-        self.usage_stale.is_empty()
-    }
-
-    pub(super) fn usage_due(&self, now_ms: u64) -> u64 {
-        let many = USAGE_EACH_MS * self.usage_stale.len() as u64;
-        self.usage_at_ms.map_or(now_ms, |at| at + many.clamp(USAGE_EVERY_MS, USAGE_LONGEST_MS))
+    pub(crate) fn usage_settled(&self) -> bool {
+        self.usage.stale.is_empty()
     }
 }
 

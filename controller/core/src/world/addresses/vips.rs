@@ -11,18 +11,18 @@ use crds::{keys, names};
 
 use super::allocations::Owner;
 use super::ip_requests::Requested;
-use super::{ByName, Views, World};
 use crate::ipam::{Error, Family, Request, mac};
 use crate::model::host_addresses;
 use crate::model::owner::GeneratedFor;
 use crate::model::projected::{Allocation, VipView};
 use crate::model::watched::{StringMap, Vip};
+use crate::world::{ByName, Views, World};
 
 /// All Vips.
 #[derive(Default)]
-pub(super) struct Vips {
-    pub(super) objects: ByName<Arc<Vip>>,
-    pub(super) views: Views<VipView>,
+pub(in crate::world) struct Vips {
+    pub(in crate::world) objects: ByName<Arc<Vip>>,
+    pub(in crate::world) views: Views<VipView>,
     /// Pod ports that carry a Vip's addresses, by Vip.
     pub(super) used_by: ByName<Arc<str>>,
     /// The same by port.
@@ -39,7 +39,7 @@ pub(super) fn is_router_like(vip: &Vip) -> bool {
 }
 
 /// Its subnet, which the label fixes once addresses are allocated.
-pub(super) fn subnet_of(vip: &Vip) -> &str {
+pub(in crate::world) fn subnet_of(vip: &Vip) -> &str {
     let label = vip.meta.labels.get(keys::SUBNET_LABEL).filter(|name| has_addresses(vip) && !name.is_empty());
     label.map_or(&vip.spec.subnet, |name| name)
 }
@@ -49,7 +49,7 @@ fn has_addresses(vip: &Vip) -> bool {
 }
 
 /// A message if the spec differs from the immutable addresses.
-pub(super) fn changed(vip: &Vip) -> Option<String> {
+pub(in crate::world) fn changed(vip: &Vip) -> Option<String> {
     if !has_addresses(vip) {
         return None;
     }
@@ -92,13 +92,13 @@ impl Vips {
     }
 
     /// The Vip of that port.
-    pub(super) fn vip_of_port(&self, port: &str) -> Option<&Arc<str>> {
+    pub(in crate::world) fn vip_of_port(&self, port: &str) -> Option<&Arc<str>> {
         self.ports.get(port)
     }
 }
 
 /// The error of a pod that names a Vip which does not exist.
-pub(super) fn missing(name: &str) -> Error {
+pub(in crate::world) fn missing(name: &str) -> Error {
     Error::InvalidRequest(format!(
         "annotation {}: Vip {name} does not exist; create it, or correct the name",
         keys::VIP
@@ -106,7 +106,7 @@ pub(super) fn missing(name: &str) -> Error {
 }
 
 impl World {
-    pub(super) fn set_vip(&mut self, vip: Arc<Vip>) {
+    pub(in crate::world) fn set_vip(&mut self, vip: Arc<Vip>) {
         let name = vip.meta.name.clone();
         let old = self.vips.objects.insert(name.clone(), vip.clone());
         self.want_vip(&name);
@@ -117,7 +117,7 @@ impl World {
         }
     }
 
-    pub(super) fn remove_vip(&mut self, name: &Arc<str>) {
+    pub(in crate::world) fn remove_vip(&mut self, name: &Arc<str>) {
         self.vips.objects.remove(name);
         self.vips.set_carrier(name, None);
         self.want_vip(name);
@@ -125,14 +125,14 @@ impl World {
     }
 
     /// The port name of a Vip's allocation, which includes the subnet's provider.
-    pub(super) fn vip_port(&self, vip: &Vip) -> Arc<str> {
+    pub(in crate::world) fn vip_port(&self, vip: &Vip) -> Arc<str> {
         let provider = self.subnet_views.get(subnet_of(vip)).map(|subnet| subnet.spec.provider.clone());
         let provider = provider.unwrap_or_default();
         names::pod_port(&vip.meta.name, &vip.spec.namespace, &provider).into()
     }
 
     /// Gives the Vips that came before their subnet the port names of its provider.
-    pub(super) fn rename_waiting_vips(&mut self, subnet: &str) {
+    pub(in crate::world) fn rename_waiting_vips(&mut self, subnet: &str) {
         let is_misnamed = |vip: &&Arc<Vip>| {
             let port = self.vips.views.get(&vip.meta.name).map(|view| &view.port);
             subnet_of(vip) == subnet
@@ -195,7 +195,7 @@ impl World {
             let labelled = vip.meta.labels.get(keys::IP_RESERVED_LABEL).is_some_and(|user| user == port);
             // The pod's author may have written its annotations.
             let entitled = labelled || self.may_carry(&meta.namespace, &meta.name, vip);
-            let published = entitled && super::project::allocated(meta) && {
+            let published = entitled && crate::world::project::allocated(meta) && {
                 let asked = meta.annotations.get(keys::IP_ADDRESS).map_or("", |text| text);
                 let has = |ip: &str| ip.is_empty() || asked.split(',').any(|part| part.trim() == ip);
                 has(&vip.status.v4_ip) && has(&vip.status.v6_ip)
@@ -279,7 +279,7 @@ impl World {
     }
 
     /// A pod's list of Vips that it may answer for changed, or its labels did.
-    pub(super) fn note_answering(
+    pub(in crate::world) fn note_answering(
         &mut self,
         namespace: &Arc<str>,
         name: &Arc<str>,
@@ -338,7 +338,7 @@ impl World {
     }
 
     /// The ports of a pod may be others than before.
-    pub(super) fn ports_changed(&mut self, namespace: &Arc<str>, name: &Arc<str>) {
+    pub(in crate::world) fn ports_changed(&mut self, namespace: &Arc<str>, name: &Arc<str>) {
         self.note_port_vips(namespace, name);
         let listed = self
             .stored_pod(namespace, name)
@@ -354,7 +354,7 @@ impl World {
         self.vips.views.set(name, view);
     }
 
-    pub(super) fn view_of_vip(&self, vip: &Vip) -> VipView {
+    pub(in crate::world) fn view_of_vip(&self, vip: &Vip) -> VipView {
         let (name, port) = (&vip.meta.name, self.vip_port(vip));
         let used_by = self.vips.used_by.get(name).cloned();
         // It yields the port name to a pod, whichever came first.
@@ -381,7 +381,11 @@ impl World {
     }
 
     /// What a Vip itself asks for.
-    pub(super) fn vip_request(&self, vip: &Vip, mut request: Request) -> Result<Option<Request>, Error> {
+    pub(in crate::world) fn vip_request(
+        &self,
+        vip: &Vip,
+        mut request: Request,
+    ) -> Result<Option<Request>, Error> {
         let name = &vip.meta.name;
         let refuse = |text: String| Err(Error::InvalidRequest(format!("Vip {name}: {text}")));
         let spec = &vip.spec;

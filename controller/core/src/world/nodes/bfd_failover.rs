@@ -20,8 +20,8 @@ use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
 
-use super::{ByName, ReadKey, World};
 use crate::model::projected::{Allocation, FailoverState};
+use crate::world::{ByName, ReadKey, World};
 
 /// Priorities of a port's first gateway: initial, and after a BFD result.
 pub(crate) const FIRST: i64 = 100;
@@ -211,7 +211,7 @@ impl Port {
 
 /// All ports that have sessions.
 #[derive(Default)]
-pub(super) struct BfdSessions {
+pub(in crate::world) struct BfdSessions {
     ports: ByName<Port>,
     stale: BTreeSet<Arc<str>>,
     /// The ports that have a deadline.
@@ -223,7 +223,7 @@ pub(super) struct BfdSessions {
 }
 
 impl BfdSessions {
-    pub(super) fn state(&self, port: &str, chassis: &str) -> FailoverState {
+    pub(in crate::world) fn state(&self, port: &str, chassis: &str) -> FailoverState {
         let Some(known) = self.ports.get(port) else { return FailoverState::Unknown };
         let same = match &known.of {
             Some(of) => **of == *chassis,
@@ -280,7 +280,7 @@ impl BfdSessions {
     }
 
     /// A digest of the active gateways of the ports that are `in_network`.
-    pub(super) fn serving(&self, in_network: impl Fn(&str) -> bool) -> Option<Arc<str>> {
+    pub(in crate::world) fn serving(&self, in_network: impl Fn(&str) -> bool) -> Option<Arc<str>> {
         let mut digest = Sha256::new();
         let mut some = false;
         for (port, gateways) in self.gateways.iter().filter(|(port, _)| in_network(port)) {
@@ -295,7 +295,7 @@ impl BfdSessions {
     }
 
     /// When a port may go back.
-    pub(super) fn wake_at(&self) -> Option<u64> {
+    pub(in crate::world) fn wake_at(&self) -> Option<u64> {
         self.deadlines.values().copied().min()
     }
 
@@ -321,7 +321,7 @@ impl BfdSessions {
 
 impl World {
     /// Records the status or removal of a `BFD` row, by natural key.
-    pub fn session_row(&mut self, key: &str, status: Option<&str>) {
+    pub(crate) fn session_row(&mut self, key: &str, status: Option<&str>) {
         let Some((port, peer)) = key.split_once('|') else { return };
         let sessions = &mut self.sessions.ports.entry(port.into()).or_default().sessions;
         match status {
@@ -335,7 +335,7 @@ impl World {
 
     /// Records the port, chassis and priority, or the removal, of a `Gateway_Chassis` row. The rows hold the
     /// previous leader's decisions.
-    pub fn gateway_row(&mut self, key: &str, row: Option<(Arc<str>, Arc<str>, i64)>) {
+    pub(crate) fn gateway_row(&mut self, key: &str, row: Option<(Arc<str>, Arc<str>, i64)>) {
         let sessions = &mut self.sessions;
         let old = sessions.rows.remove(key);
         if let Some((port, chassis)) = &old
@@ -373,7 +373,7 @@ impl World {
     }
 
     /// Evaluates the ports whose sessions changed or whose pause has ended.
-    pub fn judge_sessions(&mut self, now_ms: u64) {
+    pub(crate) fn judge_sessions(&mut self, now_ms: u64) {
         let mut ports = std::mem::take(&mut self.sessions.stale);
         ports.extend(
             self.sessions.deadlines.iter().filter(|(_, at)| **at <= now_ms).map(|(name, _)| name.clone()),

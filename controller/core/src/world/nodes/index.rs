@@ -1,27 +1,86 @@
 //! Node views, and the indexes of node names and addresses that subnet validation uses.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::{ReadKey, Stored, World, project, providers};
+use crds::net;
+
+use crate::model::io::UnreachableNodes;
 use crate::model::projected::NodeGate;
+use crate::model::verify::Differences;
 use crate::model::watched::Node;
 use crate::stores::Relation;
+use crate::world::subnets::providers;
+use crate::world::{ReadKey, Stored, World, project};
 
 #[derive(Default)]
-pub(super) struct NodeIndex {
+pub(in crate::world) struct NodeIndex {
     /// Nodes that have changed since they were indexed.
     stale: BTreeSet<Arc<str>>,
     /// Each node's name as port groups spell it.
     groups: Relation<Arc<str>, String>,
     /// The addresses that each Node lists.
     addresses: Relation<Arc<str>, IpAddr>,
+    names: Arc<BTreeSet<Arc<str>>>,
+    ips: Arc<BTreeSet<IpAddr>>,
+    /// The node of each address; on a duplicate, the first by name.
+    by_ip: BTreeMap<IpAddr, Arc<str>>,
+    /// The node addresses that private subnets admit.
+    gate: Arc<NodeGate>,
+    /// Nodes that fail gateway probes.
+    silent: UnreachableNodes,
+}
+
+impl NodeIndex {
+    /// An empty index with the same probe results, which no object records.
+    pub(in crate::world) fn only_probe_results(&self) -> Self {
+        Self { silent: self.silent.clone(), ..Self::default() }
+    }
+
+    pub(in crate::world) fn names(&self) -> &Arc<BTreeSet<Arc<str>>> {
+        &self.names
+    }
+
+    pub(in crate::world) fn ips(&self) -> &Arc<BTreeSet<IpAddr>> {
+        &self.ips
+    }
+
+    pub(in crate::world) fn by_ip(&self) -> &BTreeMap<IpAddr, Arc<str>> {
+        &self.by_ip
+    }
+
+    pub(in crate::world) fn gate(&self) -> &Arc<NodeGate> {
+        &self.gate
+    }
+
+    pub(in crate::world) fn verify(&self, fresh: &Self, found: &mut Differences) {
+        found.same(|| "names of nodes".into(), &self.names, &fresh.names);
+        found.same(|| "addresses of nodes".into(), &self.ips, &fresh.ips);
+        found.same(|| "node addresses allowed into private subnets".into(), &self.gate, &fresh.gate);
+    }
+
+    /// Records the node of an address, and returns whether that is another one now.
+    fn assign(&mut self, ip: IpAddr, holder: Option<Arc<str>>) -> bool {
+        if self.by_ip.get(&ip) == holder.as_ref() {
+            return false;
+        }
+
+        let ips = Arc::make_mut(&mut self.ips);
+        if let Some(holder) = holder {
+            ips.insert(ip);
+            self.by_ip.insert(ip, holder);
+        } else {
+            ips.remove(&ip);
+            self.by_ip.remove(&ip);
+        }
+        true
+    }
 }
 
 impl World {
-    pub(super) fn set_node(&mut self, node: Arc<Node>) {
+    pub(in crate::world) fn set_node(&mut self, node: Arc<Node>) {
         let name = node.meta.name.clone();
         let namesake = self
             .node_index
@@ -29,7 +88,7 @@ impl World {
             .owners(&crds::names::dot_form(&name))
             .next()
             .filter(|first| **first < name);
-        let mut view = project::node(&node, self.silent.contains(&name), namesake.cloned());
+        let mut view = project::node(&node, self.node_index.silent.contains(&name), namesake.cloned());
         let lost = |ip: IpAddr| self.has_lost(&node, ip);
         view.ipv4.take_if(|ip| lost((*ip).into()));
         view.ipv6.take_if(|ip| lost((*ip).into()));
@@ -53,7 +112,7 @@ impl World {
         }
     }
 
-    pub(super) fn remove_node(&mut self, name: &Arc<str>) {
+    pub(in crate::world) fn remove_node(&mut self, name: &Arc<str>) {
         self.nodes.remove(name);
         self.providers.stale = true;
         self.changed.insert(ReadKey::Node(name.clone()));
@@ -62,7 +121,7 @@ impl World {
     }
 
     /// Updates the indexes for the nodes that have changed.
-    pub(super) fn index_nodes(&mut self) {
+    pub(in crate::world) fn index_nodes(&mut self) {
         // A change can affect the view of a node with the same name or address.
         while !self.node_index.stale.is_empty() {
             let stale = std::mem::take(&mut self.node_index.stale);
@@ -81,7 +140,7 @@ impl World {
             }
             if moved {
                 self.acceptance.nodes_changed();
-                if *self.node_gate != NodeGate::default() {
+                if *self.node_index.gate != NodeGate::default() {
                     self.update_admitted_nodes();
                 }
             }
@@ -94,7 +153,7 @@ impl World {
         if self.node_index.groups.set(name, exists.then(|| group.clone())).is_empty() {
             return;
         }
-        let names = Arc::make_mut(&mut self.node_names);
+        let names = Arc::make_mut(&mut self.node_index.names);
         if exists {
             names.insert(name.clone())
         } else {
@@ -115,18 +174,7 @@ impl World {
         let holder = claimants
             .into_iter()
             .find(|name| self.nodes.get(name).is_some_and(|it| !self.has_lost(&it.object, ip)));
-        if self.nodes_by_ip.get(&ip) == holder.as_ref() {
-            return false;
-        }
-        let ips = Arc::make_mut(&mut self.node_ips);
-        if holder.is_some() {
-            ips.insert(ip)
-        } else {
-            ips.remove(&ip)
-        };
-        self.nodes_by_ip.remove(&ip);
-        self.nodes_by_ip.extend(holder.map(|name| (ip, name)));
-        true
+        self.node_index.assign(ip, holder)
     }
 
     /// The Node of a replaced machine may still list its address. It yields to a Ready or a newer one.
@@ -140,6 +188,38 @@ impl World {
     pub(super) fn refresh_node(&mut self, name: &str) {
         if let Some(node) = self.nodes.get(name).map(|stored| stored.object.clone()) {
             self.set_node(node);
+        }
+    }
+
+    /// Sets the gateway nodes that fail probes.
+    pub(crate) fn set_silent(&mut self, silent: UnreachableNodes) {
+        let before = std::mem::replace(&mut self.node_index.silent, silent);
+        let changed: Vec<Arc<str>> = before.symmetric_difference(&self.node_index.silent).cloned().collect();
+        changed.iter().for_each(|name| self.refresh_node(name));
+        self.index_nodes();
+    }
+
+    /// Recomputes the node addresses that private subnets admit.
+    pub(in crate::world) fn update_admitted_nodes(&mut self) {
+        let subnets = self.subnets_of(&self.config.cluster_router).map(|(_, view)| view);
+        let private = subnets.filter(|view| view.spec.private && view.supported && view.invalid.is_none());
+        let (mut v4, mut v6) = (false, false);
+        for nets in private.filter_map(|view| net::parse_dual_cidrs(&view.spec.cidr_block).ok()) {
+            v4 |= nets.v4.is_some();
+            v6 |= nets.v6.is_some();
+        }
+        let mut gate = NodeGate { v4: v4.then(BTreeSet::new), v6: v6.then(BTreeSet::new) };
+        if v4 || v6 {
+            for ip in self.node_index.ips.iter() {
+                match ip {
+                    IpAddr::V4(ip) => gate.v4.as_mut().map(|set| set.insert(*ip)),
+                    IpAddr::V6(ip) => gate.v6.as_mut().map(|set| set.insert(*ip)),
+                };
+            }
+        }
+        if *self.node_index.gate != gate {
+            self.node_index.gate = Arc::new(gate);
+            self.changed.insert(ReadKey::NodeGate);
         }
     }
 }

@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 use crds::SubnetSpec;
 
+use super::conflicts::{Taken, claims, collision, overlay_of_default};
+use super::defaults::{self, Invalid};
 use super::networks::has_finalizer;
-use super::subnet_conflicts::{Taken, claims, collision, overlay_of_default};
-use super::subnet_rivals::{Rivals, Seen};
-use super::subnets::{self, Invalid};
-use crate::model::io::Config;
+use super::rivals::{Rivals, Seen};
+use crate::model::config::Config;
 use crate::model::projected::{SubnetView, VpcView};
 use crate::model::validate::subnet::INVALID;
 use crate::model::validate::{self, Problem, accepted};
@@ -25,26 +25,26 @@ use crate::stores::{Relation, StoreReader};
 type ByName<T> = BTreeMap<Arc<str>, T>;
 
 /// The inputs of subnet validation.
-pub(super) struct Context<'a> {
+pub(in crate::world) struct Context<'a> {
     pub config: &'a Config,
-    pub stores: StoreReader<'a>,
+    pub(crate) stores: StoreReader<'a>,
     pub subnets: &'a ByName<Arc<Subnet>>,
     /// Of a Vpc by name.
     pub vpc: &'a dyn Fn(&str) -> Option<Arc<VpcView>>,
     /// InternalIPs of nodes, with their nodes.
     pub nodes: &'a BTreeMap<IpAddr, Arc<str>>,
     /// Names of all nodes.
-    pub node_names: &'a BTreeSet<Arc<str>>,
+    pub(crate) node_names: &'a BTreeSet<Arc<str>>,
     /// What was decided last.
     pub before: Option<&'a ByName<Arc<SubnetView>>>,
     /// The VPC to which a subnet is pinned although it names another: the one whose status lists it, while it
     /// has addresses in use.
-    pub pinned_vpc: &'a dyn Fn(&Subnet, &str) -> Option<Arc<str>>,
+    pub(crate) pinned_vpc: &'a dyn Fn(&Subnet, &str) -> Option<Arc<str>>,
     /// The OVN provider to which a subnet is pinned although it names another CNI's, while it has addresses
     /// in use.
-    pub pinned_provider: &'a dyn Fn(&Subnet) -> Option<Arc<str>>,
+    pub(crate) pinned_provider: &'a dyn Fn(&Subnet) -> Option<Arc<str>>,
     /// Subnets that are named as external networks.
-    pub externals: &'a ByName<usize>,
+    pub(crate) externals: &'a ByName<usize>,
 }
 
 /// A normalised spec, with what is wrong with it by itself.
@@ -77,8 +77,8 @@ struct Candidate<'a> {
 
 /// Which subnets need validating, and what they depend on.
 #[derive(Default)]
-pub(super) struct Acceptance {
-    pub(super) stale: BTreeSet<Arc<str>>,
+pub(in crate::world) struct Acceptance {
+    pub(in crate::world) stale: BTreeSet<Arc<str>>,
     rivals: Rivals,
     /// The Vpcs of each subnet's requested and accepted spec.
     vpcs: Relation<Arc<str>, Arc<str>>,
@@ -91,13 +91,17 @@ impl Acceptance {
         self.stale.extend(self.vpcs.owners(vpc).cloned());
     }
 
-    pub(super) fn nodes_changed(&mut self) {
+    pub(in crate::world) fn nodes_changed(&mut self) {
         self.stale.extend(self.near_nodes.iter().cloned());
     }
 
     /// Why an object that is not stored yet would be rejected, and whether only an edit of its Vpc is missing. It does
     /// not conflict with a terminating subnet, whose place it would take.
-    pub(super) fn try_out(&self, around: &Context<'_>, subnet: &Subnet) -> Option<(Arc<str>, bool)> {
+    pub(in crate::world) fn try_out(
+        &self,
+        around: &Context<'_>,
+        subnet: &Subnet,
+    ) -> Option<(Arc<str>, bool)> {
         let (name, mut candidate) = (&subnet.meta.name, Candidate::new(around, subnet));
         let (spec, mut taken) = (candidate.requested.spec.clone(), Taken::default());
         let claims = claims(around.config, name, &spec);
@@ -116,7 +120,7 @@ impl Acceptance {
     }
 
     /// The views of the stale subnets and of their former and present rivals; `None` for a deleted one.
-    pub(super) fn project(&mut self, around: &Context<'_>) -> ByName<Option<SubnetView>> {
+    pub(in crate::world) fn project(&mut self, around: &Context<'_>) -> ByName<Option<SubnetView>> {
         let (mut views, mut candidates) = (ByName::new(), ByName::new());
         let (stale, mut seen) = (std::mem::take(&mut self.stale), Seen::default());
         let mut affected: Vec<_> = stale.iter().flat_map(|name| self.rivals.group(name, &mut seen)).collect();
@@ -188,7 +192,7 @@ impl<'a> Candidate<'a> {
         let accepted = before.or_else(|| match &subnet.status.accepted_spec {
             Some(record) => {
                 let spec = accepted::restore(record, &*requested.spec).filter(|_| was_accepted(subnet))?;
-                let (spec, unreadable) = subnets::normalise(around.config, name, &spec);
+                let (spec, unreadable) = defaults::normalise(around.config, name, &spec);
                 unreadable.is_none().then(|| Checked::new(name, spec))
             }
             None => {
@@ -238,11 +242,11 @@ impl<'a> Candidate<'a> {
     fn objection(&self, around: &Context<'_>, taken: &Taken) -> Option<Invalid> {
         let (name, spec, accepted) = (&self.subnet.meta.name, &self.requested.spec, self.accepted.as_ref());
         if let Some(stays) = self.stays.as_ref().filter(|_| accepted.is_some()) {
-            return Some(subnets::invalid(name, INVALID, stays));
+            return Some(defaults::invalid(name, INVALID, stays));
         }
         let added = validate::added(&self.requested.problems, accepted.map_or(&[], |own| &own.problems));
         if let Some((first, message)) = added.first().zip(validate::summary(&added)) {
-            return Some(subnets::invalid(name, validate::subnet::reason(first), message));
+            return Some(defaults::invalid(name, validate::subnet::reason(first), message));
         }
         let unmoved = accepted.is_some_and(|Checked { spec: own, .. }| {
             (&own.cidr_block, &own.vpc, &own.vlan) == (&spec.cidr_block, &spec.vpc, &spec.vlan)
@@ -250,14 +254,14 @@ impl<'a> Candidate<'a> {
         let conflict = ovn(spec).then(|| collision(around, taken, name, spec, unmoved)).flatten();
         let known = accepted.and_then(|own| misfit(around, taken, name, &own.spec));
         let misfit = misfit(around, taken, name, spec).filter(|text| known.as_ref() != Some(text));
-        conflict.or(misfit).map(|text| subnets::invalid(name, INVALID, text))
+        conflict.or(misfit).map(|text| defaults::invalid(name, INVALID, text))
     }
 
     fn view(self, around: &Context<'_>) -> SubnetView {
         let (meta, in_effect) = (&self.subnet.meta, self.accepted.is_some());
         let Checked { spec, problems } = self.accepted.unwrap_or(self.requested);
         let external =
-            around.externals.contains_key(&meta.name) && subnets::external(around.config, &meta.name, &spec);
+            around.externals.contains_key(&meta.name) && defaults::external(around.config, &meta.name, &spec);
         let problem = self.stays.clone().or(self.problem).filter(|_| in_effect);
         let (rejected, invalid) = if in_effect { (self.rejected, None) } else { (None, self.rejected) };
         SubnetView {
@@ -267,7 +271,7 @@ impl<'a> Candidate<'a> {
             external,
             spec,
             invalid,
-            problem: problem.map(|text| subnets::invalid(&meta.name, INVALID, text).1),
+            problem: problem.map(|text| defaults::invalid(&meta.name, INVALID, text).1),
             rejected,
             tolerated: problems,
             never_accepted: !in_effect && !was_accepted(self.subnet),
@@ -283,9 +287,9 @@ fn requested(around: &Context<'_>, subnet: &Subnet) -> (SubnetSpec, Option<Inval
     let provider = (around.pinned_provider)(subnet);
     let given = provider
         .as_ref()
-        .map(|provider| SubnetSpec { provider: provider.to_string(), ..subnet.spec.base.clone() });
+        .map(|provider| SubnetSpec { provider: provider.to_string(), ..subnet.spec.clone() });
     let (mut spec, unreadable) =
-        subnets::normalise(around.config, &subnet.meta.name, given.as_ref().unwrap_or(&subnet.spec));
+        defaults::normalise(around.config, &subnet.meta.name, given.as_ref().unwrap_or(&subnet.spec));
     let provider = provider.map(|provider| {
         let asked = &subnet.spec.provider;
         format!(

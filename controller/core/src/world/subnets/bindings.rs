@@ -3,19 +3,20 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crds::{keys, routed};
+use crds::keys;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
-use super::{ByName, World};
-use crate::model::io::Config;
+use crate::model::config::Config;
 use crate::model::labels::Labels;
 use crate::model::projected::{SubnetView, VpcView};
 use crate::model::watched::StringMap;
 use crate::stores::{Relation, SYSTEM_NAMESPACE};
+use crate::world::tenants::routed;
+use crate::world::{ByName, World};
 
 /// The Subnets and Vpcs that bind namespaces. Terminating subnets are left out.
 #[derive(Default)]
-pub(super) struct Binders {
+pub(in crate::world) struct Binders {
     /// The namespaces that each subnet lists.
     listed: Relation<Arc<str>, Arc<str>>,
     /// The subnets that select namespaces.
@@ -85,7 +86,7 @@ impl World {
         }
     }
 
-    pub(super) fn bind(&mut self, namespace: &Arc<str>) {
+    pub(in crate::world) fn bind(&mut self, namespace: &Arc<str>) {
         let Some(stored) = self.namespaces.get(namespace) else { return };
         if self.bindings.set(namespace, Some(Arc::new(self.bound(namespace, &stored.view.1)))) {
             self.requeue_retained(|kept, _| kept.namespace == *namespace);
@@ -102,11 +103,9 @@ impl World {
             selecting.map(|(name, _)| name).chain(self.binders.listed.owners(namespace)).collect();
         let first = self.default_of_vpc(namespace).inspect(|first| _ = others.remove(first));
         let mut names: Vec<_> = first.into_iter().chain(others).cloned().collect();
-        names.retain(|name| !routed::is_segment(name));
+        names.retain(|name| !routed::is_shared_by_blocks(name));
         if names.is_empty() {
-            let pools = self.namespace_pools(namespace);
-            names.extend(pools.iter().filter_map(|pool| routed::segment_of(pool)).map(Arc::from));
-            names.dedup();
+            names = routed::segments(self, namespace);
         }
         if names.is_empty() { vec![self.config.default_ls.clone()] } else { names }
     }

@@ -35,7 +35,7 @@ pub(super) fn objection(stores: StoreReader<'_>, spec: &SubnetSpec) -> Option<St
 }
 
 /// Whether a change of an object can change an [`objection`].
-pub(super) fn depends_on(old: Option<&Object>, new: Option<&Object>) -> bool {
+pub(in crate::world) fn depends_on(old: Option<&Object>, new: Option<&Object>) -> bool {
     match (old, new) {
         (Some(Object::Node(old)), Some(Object::Node(new))) => protected(old).ne(protected(new)),
         _ => new.or(old).is_some_and(|object| {

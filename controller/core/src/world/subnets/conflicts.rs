@@ -9,9 +9,9 @@ use crds::names;
 use crds::net::{self, DualNets};
 use ipnet::IpNet;
 
-use super::subnet_acceptance::Context;
-use super::subnet_rivals::{Claim, Place};
-use crate::model::io::Config;
+use super::acceptance::Context;
+use super::rivals::{Claim, Place};
+use crate::model::config::Config;
 
 /// What winners hold already.
 #[derive(Default)]
@@ -180,7 +180,7 @@ impl Taken {
         None
     }
 
-    pub(super) fn take(&mut self, config: &Config, name: &Arc<str>, spec: &crds::SubnetSpec) {
+    pub(in crate::world) fn take(&mut self, config: &Config, name: &Arc<str>, spec: &crds::SubnetSpec) {
         if let Some(table) = egress_table(spec) {
             self.tables.entry(table).or_insert_with(|| name.clone());
         }
@@ -197,7 +197,7 @@ impl Taken {
         }
     }
 
-    pub(super) fn release(&mut self, name: &Arc<str>) {
+    pub(in crate::world) fn release(&mut self, name: &Arc<str>) {
         self.nets.values_mut().for_each(|nets| nets.retain(|(_, holder)| holder != name));
         self.groups.retain(|_, holder| holder != name);
         self.ports.retain(|_, holder| holder != name);

@@ -5,20 +5,20 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::net::{self, IpRange};
-use crds::{SubnetSpec, keys};
+use crds::{AddedFields, SubnetSpec, keys};
 use ipnet::IpNet;
 
-use crate::model::io::Config;
+use crate::model::config::Config;
 use crate::model::projected::is_ovn_provider;
 use crate::model::validate::Problem;
 use crate::model::validate::subnet::INVALID;
 
 /// Why a subnet cannot work: reason and message of its condition.
-pub(super) type Invalid = (Arc<str>, Arc<str>);
+pub(in crate::world) type Invalid = (Arc<str>, Arc<str>);
 
 /// The spec with every default filled in, and what is wrong with it by itself.
 pub(crate) fn normalise(config: &Config, name: &str, spec: &SubnetSpec) -> (SubnetSpec, Option<Invalid>) {
-    let mut spec = spec.clone();
+    let mut spec = spec.clone().without_added();
     let words =
         [&mut spec.provider, &mut spec.vpc, &mut spec.vlan, &mut spec.gateway_type, &mut spec.node_network];
     for text in
@@ -56,7 +56,7 @@ pub(crate) fn normalise(config: &Config, name: &str, spec: &SubnetSpec) -> (Subn
     (spec, problem)
 }
 
-pub(super) fn invalid(name: &str, reason: &str, detail: impl std::fmt::Display) -> Invalid {
+pub(in crate::world) fn invalid(name: &str, reason: &str, detail: impl std::fmt::Display) -> Invalid {
     (reason.into(), format!("subnet {name}: {detail}").into())
 }
 

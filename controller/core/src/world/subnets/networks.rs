@@ -1,26 +1,27 @@
 //! Subnet and VPC updates, and the pools, namespace bindings and indexes that depend on them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::sync::Arc;
 
-use crds::{keys, names, net};
+use crds::{keys, net};
 
-use super::subnet_acceptance::{self, Context};
-use super::{ReadKey, Stored, World, eips, querier, vpcs};
+use super::acceptance::{self, Context};
+use super::vpcs;
 use crate::ipam::mac;
 use crate::model::compiled::RowKey;
-use crate::model::projected::{NodeGate, Overlay, Selecting, SubnetView, VpcView};
+use crate::model::projected::{Overlay, Selecting, SubnetView, VpcView};
 use crate::model::watched::{Subnet, Vpc};
+use crate::world::addresses::{eips, querier};
+use crate::world::{ReadKey, Stored, World};
 
 /// Whether the subnet has Weir's finalizer.
-pub(super) fn has_finalizer(subnet: &Subnet) -> bool {
+pub(in crate::world) fn has_finalizer(subnet: &Subnet) -> bool {
     subnet.meta.finalizers.iter().any(|f| [keys::FINALIZER, keys::DEPRECATED_FINALIZER].contains(&&**f))
 }
 
 impl World {
     /// A status update triggers validation only if it changes what is known of the accepted spec.
-    pub(super) fn set_subnet(&mut self, subnet: Arc<Subnet>) {
+    pub(in crate::world) fn set_subnet(&mut self, subnet: Arc<Subnet>) {
         let name = subnet.meta.name.clone();
         let old = self.subnets.insert(name.clone(), subnet.clone());
         if let Some(old) = &old {
@@ -40,8 +41,7 @@ impl World {
         let decides = |subnet: &Subnet| {
             let meta = &subnet.meta;
             let served = (has_finalizer(subnet), subnet.status.conditions.is_empty());
-            let history =
-                (subnet_acceptance::is_validated(subnet), subnet_acceptance::was_accepted(subnet), served);
+            let history = (acceptance::is_validated(subnet), acceptance::was_accepted(subnet), served);
             (meta.uid.clone(), meta.created_at, meta.deleting_at.is_some(), history)
         };
         let same = old.is_some_and(|old| {
@@ -51,15 +51,7 @@ impl World {
         self.acceptance.stale.extend((!same).then_some(name));
     }
 
-    /// Sets the gateway nodes that fail probes.
-    pub fn set_silent(&mut self, silent: crate::model::io::UnreachableNodes) {
-        let before = std::mem::replace(&mut self.silent, silent);
-        let changed: Vec<Arc<str>> = before.symmetric_difference(&self.silent).cloned().collect();
-        changed.iter().for_each(|name| self.refresh_node(name));
-        self.index_nodes();
-    }
-
-    pub(super) fn set_vpc(&mut self, vpc: Arc<Vpc>) {
+    pub(in crate::world) fn set_vpc(&mut self, vpc: Arc<Vpc>) {
         let name = vpc.meta.name.clone();
         let view = Arc::new(vpcs::project(&self.config, &vpc, self.vpcs.get(&name).map(|old| &*old.view)));
         if self.vpcs.get(&name).is_none_or(|old| old.object.status.subnets != vpc.status.subnets) {
@@ -70,7 +62,7 @@ impl World {
         self.note_vpc(name, old.map(|old| old.view));
     }
 
-    pub(super) fn remove_vpc(&mut self, name: &Arc<str>) {
+    pub(in crate::world) fn remove_vpc(&mut self, name: &Arc<str>) {
         self.acceptance.stale.extend(self.listed_subnets.set(name, []));
         let old = self.vpcs.remove(name);
         self.note_vpc(name.clone(), old.map(|old| old.view));
@@ -93,7 +85,7 @@ impl World {
     }
 
     /// Recomputes what is stale among subnets and all that depends on them.
-    pub fn judge_subnets(&mut self) {
+    pub(crate) fn judge_subnets(&mut self) {
         for subnet in std::mem::take(&mut self.pools.stale) {
             self.project_pools(&subnet);
         }
@@ -108,7 +100,7 @@ impl World {
     }
 
     /// Validates the stale subnets. With `remember`, the specs that are in effect count as accepted.
-    pub(super) fn validate(&mut self, remember: bool) {
+    pub(in crate::world) fn validate(&mut self, remember: bool) {
         let mut acceptance = std::mem::take(&mut self.acceptance);
         let views = self.with_context(remember, |around| acceptance.project(around));
         self.acceptance = acceptance;
@@ -131,14 +123,18 @@ impl World {
     }
 
     /// Calls a function with the inputs of subnet validation.
-    pub(super) fn with_context<T>(&self, remember: bool, function: impl FnOnce(&Context<'_>) -> T) -> T {
+    pub(in crate::world) fn with_context<T>(
+        &self,
+        remember: bool,
+        function: impl FnOnce(&Context<'_>) -> T,
+    ) -> T {
         function(&Context {
             config: &self.config,
             subnets: &self.subnets,
             vpc: &|name| self.vpc(name),
             stores: self.stores(),
-            nodes: &self.nodes_by_ip,
-            node_names: &self.node_names,
+            nodes: self.node_index.by_ip(),
+            node_names: self.node_index.names(),
             before: remember.then_some(&*self.subnet_views),
             externals: &self.externals,
             pinned_vpc: &|subnet, asked| self.pinned_vpc(subnet, asked),
@@ -156,7 +152,7 @@ impl World {
             self.changed.insert(ReadKey::Lease(port.clone()));
             self.allocations.queue(port);
         }
-        self.usage.set(&name, None);
+        self.usage.forget(&name);
         self.terminating_subnets.remove(&name);
         // Ports that it blocked now succeed or get a different error.
         self.allocations.retry_refused();
@@ -168,12 +164,11 @@ impl World {
         let pool = |view: &SubnetView| (view.supported || view.external) && view.invalid.is_none();
         let (usable, pooled) = (pool(&view), old.is_some_and(pool));
         if usable && old.is_none_or(|old| !pooled || old.spec != view.spec) {
-            self.reconfigured.insert(name.clone());
+            self.usage.mark_reconfigured(name.clone());
             if let Err(error) = self.ipam.set_subnet(&name, &view.spec) {
                 view.invalid = Some((error.reason().into(), error.to_string().into()));
             }
-            let port = names::router_port(&view.spec.vpc, &name);
-            let mac = self.router_macs.get(&*port).copied();
+            let mac = self.rows.router_port(&view.spec.vpc, &name).and_then(|port| port.mac);
             self.ipam.set_router_mac(&name, mac);
             self.allocations.retry_refused();
         } else if old.is_none_or(|old| {
@@ -183,7 +178,7 @@ impl World {
         }
         if view.deleting || old.is_some_and(|old| old.deleting) {
             // The usage of a terminating subnet names the remaining ports.
-            self.usage_stale.insert(name.clone());
+            self.usage.mark_stale(name.clone());
         }
         if view.deleting {
             self.terminating_subnets.insert(name.clone());
@@ -204,28 +199,28 @@ impl World {
     }
 
     /// Records a change of an IP object, which may block a terminating subnet.
-    pub(super) fn note_holder(&mut self, subnet: &str) {
+    pub(in crate::world) fn note_holder(&mut self, subnet: &str) {
         let Some((name, view)) = self.subnet_views.get_key_value(subnet) else { return };
         if view.deleting {
-            self.usage_stale.insert(name.clone());
+            self.usage.mark_stale(name.clone());
         }
         // A pinned subnet may now be free to move.
         self.acceptance.stale.extend(view.stays.then(|| name.clone()));
     }
 
     /// MAC address of a subnet's router port, as the database has it.
-    pub(super) fn router_mac(&self, subnet: &str) -> Option<mac::Mac> {
+    pub(in crate::world) fn router_mac(&self, subnet: &str) -> Option<mac::Mac> {
         let view = self.subnet_views.get(subnet)?;
-        self.router_macs.get(&*names::router_port(&view.spec.vpc, subnet)).copied()
+        self.rows.router_port(&view.spec.vpc, subnet)?.mac
     }
 
     /// Records the UUID, or the deletion, of a row that a status names.
     pub(crate) fn set_uuid(&mut self, row: &RowKey, uuid: Option<ovsdb::Uuid>) {
-        self.row_uuids.set(row, uuid.map(|uuid| uuid.to_string().into()));
+        self.rows.set_uuid(row, uuid);
     }
 
     /// Updates the indexes for subnets whose view has changed, each given with its former view.
-    pub(super) fn index_subnets(&mut self, changed: &[(Arc<str>, Option<Arc<SubnetView>>)]) {
+    pub(in crate::world) fn index_subnets(&mut self, changed: &[(Arc<str>, Option<Arc<SubnetView>>)]) {
         let mut members: BTreeMap<Arc<str>, BTreeSet<Arc<str>>> = BTreeMap::new();
         let mut in_default = false;
         for (name, old) in changed {
@@ -233,7 +228,7 @@ impl World {
             self.note_binding(name, old.as_deref(), new.as_deref());
             // A subnet of another CNI is on no router, whatever its `vpc` says.
             let [left, joined] = [old, &new].map(|it| Some(&*it.as_ref().filter(|it| it.is_ovn())?.spec.vpc));
-            self.router_ports.set(name, joined.map(|vpc| names::router_port(vpc, name).into()));
+            self.rows.set_router_of(name, joined);
             for vpc in [left, joined].into_iter().flatten() {
                 in_default |= *vpc == *self.config.cluster_router;
                 self.domains.stale.insert(vpc.into());
@@ -259,7 +254,10 @@ impl World {
     }
 
     /// The subnets on a VPC's router.
-    pub(super) fn subnets_of(&self, vpc: &str) -> impl Iterator<Item = (&Arc<str>, &Arc<SubnetView>)> {
+    pub(in crate::world) fn subnets_of(
+        &self,
+        vpc: &str,
+    ) -> impl Iterator<Item = (&Arc<str>, &Arc<SubnetView>)> {
         let names = self.vpc_subnets.get(vpc).into_iter().flat_map(|names| names.iter());
         names.filter_map(|name| self.subnet_views.get_key_value(name))
     }
@@ -267,8 +265,7 @@ impl World {
     /// Updates a subnet's entry among the overlays, and marks the nodes whose addresses are inside it.
     fn index_overlay(&mut self, name: &Arc<str>) {
         let served = self.subnet_views.get(name).filter(|view| {
-            let usable = view.is_ovn() && view.supported && view.invalid.is_none();
-            usable && view.has_logical_gateway() && *view.spec.vpc == *self.config.cluster_router
+            view.has_switch() && view.has_logical_gateway() && *view.spec.vpc == *self.config.cluster_router
         });
         let new = served.map(|view| Overlay {
             name: name.clone(),
@@ -281,7 +278,7 @@ impl World {
             return;
         }
         for net in old.iter().chain(&new).flat_map(|overlay| overlay.nets.iter()) {
-            if self.node_ips.range(net.network()..=net.broadcast()).next().is_some() {
+            if self.node_index.ips().range(net.network()..=net.broadcast()).next().is_some() {
                 let inside = self.nodes.iter().filter(|(_, node)| {
                     net::DualIps { v4: node.view.ipv4, v6: node.view.ipv6 }.iter().any(|ip| net.contains(&ip))
                 });
@@ -291,29 +288,5 @@ impl World {
         let (Ok(at) | Err(at)) = place;
         Arc::make_mut(&mut self.overlays).splice(at..at + usize::from(old.is_some()), new);
         self.changed.insert(ReadKey::Overlays);
-    }
-
-    /// Recomputes the node addresses that private subnets admit.
-    pub(super) fn update_admitted_nodes(&mut self) {
-        let subnets = self.subnets_of(&self.config.cluster_router).map(|(_, view)| view);
-        let private = subnets.filter(|view| view.spec.private && view.supported && view.invalid.is_none());
-        let (mut v4, mut v6) = (false, false);
-        for nets in private.filter_map(|view| net::parse_dual_cidrs(&view.spec.cidr_block).ok()) {
-            v4 |= nets.v4.is_some();
-            v6 |= nets.v6.is_some();
-        }
-        let mut gate = NodeGate { v4: v4.then(BTreeSet::new), v6: v6.then(BTreeSet::new) };
-        if v4 || v6 {
-            for ip in self.node_ips.iter() {
-                match ip {
-                    IpAddr::V4(ip) => gate.v4.as_mut().map(|set| set.insert(*ip)),
-                    IpAddr::V6(ip) => gate.v6.as_mut().map(|set| set.insert(*ip)),
-                };
-            }
-        }
-        if *self.node_gate != gate {
-            self.node_gate = Arc::new(gate);
-            self.changed.insert(ReadKey::NodeGate);
-        }
     }
 }

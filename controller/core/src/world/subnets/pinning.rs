@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use crds::{keys, names};
 
-use super::World;
 use crate::model::projected::is_ovn_provider;
 use crate::model::watched::{Ip, Subnet};
+use crate::world::World;
+use crate::world::addresses::records;
 
 /// The provider of an IP object, derived from its name.
 fn provider_of(ip: &Ip) -> &str {
@@ -22,7 +23,7 @@ fn names_another_cni(subnet: &Subnet) -> bool {
 }
 
 impl World {
-    /// See [`super::subnet_acceptance::Context::pinned_vpc`]. A subnet without conditions is new, even if a
+    /// See [`super::acceptance::Context::pinned_vpc`]. A subnet without conditions is new, even if a
     /// VPC lists its name.
     pub(super) fn pinned_vpc(&self, subnet: &Subnet, asked: &str) -> Option<Arc<str>> {
         if asked.is_empty() || subnet.status.conditions.is_empty() {
@@ -33,11 +34,11 @@ impl World {
             return None;
         }
         let home = self.listed_subnets.owners(name).next()?;
-        let used = self.ips.values().any(|ip| *ip.spec.subnet == **name && !super::records::is_u2o(ip));
+        let used = self.ips.values().any(|ip| *ip.spec.subnet == **name && !records::is_u2o(ip));
         used.then(|| home.clone())
     }
 
-    /// See [`super::subnet_acceptance::Context::pinned_provider`]. After a restart, the switch shows that it
+    /// See [`super::acceptance::Context::pinned_provider`]. After a restart, the switch shows that it
     /// was in OVN, and the port names give the provider. Statuses cannot: earlier controllers also listed
     /// other CNIs' subnets in the VPC.
     pub(super) fn pinned_provider(&self, subnet: &Subnet) -> Option<Arc<str>> {
@@ -49,7 +50,7 @@ impl World {
         let managed = before.filter(|view| view.is_ovn());
         // Views from before the database was loaded know nothing of switches.
         let seen = before.is_some() && self.allocations.started;
-        if managed.is_none() && (seen || !self.switches.contains(name)) {
+        if managed.is_none() && (seen || !self.rows.has_switch(name)) {
             return None;
         }
         let used = self.ips.values().filter(|ip| *ip.spec.subnet == **name).map(|ip| provider_of(ip));
@@ -60,8 +61,8 @@ impl World {
     }
 
     /// Records the creation or deletion of a logical switch.
-    pub fn switch_row(&mut self, name: &Arc<str>, present: bool) {
-        let changed = if present { self.switches.insert(name.clone()) } else { self.switches.remove(name) };
+    pub(crate) fn switch_row(&mut self, name: &Arc<str>, present: bool) {
+        let changed = self.rows.set_switch(name, present);
         if changed && self.subnets.get(name).is_some_and(|subnet| names_another_cni(subnet)) {
             self.acceptance.stale.insert(name.clone());
         }

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use crds::{CustomInterface, keys};
 
-use super::{ByName, Views, World, bindings, vlans};
+use super::{bindings, vlans};
 use crate::model::projected::{ProviderFold, ProviderNode, ProviderView};
 use crate::model::watched::{Meta, Pod, ProviderNetwork};
+use crate::world::{ByName, Views, World};
 
 /// The `app` label of the node daemon's pods.
 const AGENTS: &str = "kube-ovn-cni";
@@ -18,12 +19,12 @@ const ABOUT: &str = ".provider-network.kubernetes.io/";
 
 /// All provider networks.
 #[derive(Default)]
-pub(super) struct Providers {
-    pub(super) objects: ByName<Arc<ProviderNetwork>>,
-    pub(super) views: Views<ProviderView>,
+pub(in crate::world) struct Providers {
+    pub(in crate::world) objects: ByName<Arc<ProviderNetwork>>,
+    pub(in crate::world) views: Views<ProviderView>,
     /// The errors of each daemon pod, with its node.
     errors: BTreeMap<(Arc<str>, Arc<str>), NodeErrors>,
-    pub(super) stale: bool,
+    pub(in crate::world) stale: bool,
 }
 
 /// Error messages by network.
@@ -42,24 +43,24 @@ fn errors(pod: &Pod) -> Errors {
 }
 
 /// A node's ProviderNetwork annotations.
-pub(super) fn asks(meta: &Meta) -> Vec<(Arc<str>, Arc<str>)> {
+pub(in crate::world) fn asks(meta: &Meta) -> Vec<(Arc<str>, Arc<str>)> {
     let all = meta.annotations.iter().filter(|(key, _)| key.contains(ABOUT));
     all.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
 impl Providers {
-    pub(super) fn set_provider(&mut self, network: Arc<ProviderNetwork>) {
+    pub(in crate::world) fn set_provider(&mut self, network: Arc<ProviderNetwork>) {
         self.objects.insert(network.meta.name.clone(), network);
         self.stale = true;
     }
 
-    pub(super) fn remove_provider(&mut self, name: &Arc<str>) {
+    pub(in crate::world) fn remove_provider(&mut self, name: &Arc<str>) {
         self.objects.remove(name);
         self.stale = true;
     }
 
     /// Records a pod update or, with `None`, its deletion.
-    pub(super) fn note_agent(&mut self, namespace: &Arc<str>, name: &Arc<str>, pod: Option<&Pod>) {
+    pub(in crate::world) fn note_agent(&mut self, namespace: &Arc<str>, name: &Arc<str>, pod: Option<&Pod>) {
         let said = pod.map(errors).filter(|said| !said.is_empty());
         if said.is_none() && self.errors.is_empty() {
             return;

@@ -22,7 +22,7 @@ pub(super) enum Claim {
 }
 
 impl Claim {
-    pub(super) fn net(place: &Place, net: IpNet) -> Self {
+    pub(in crate::world) fn net(place: &Place, net: IpNet) -> Self {
         Self::Net(place.clone(), net.network(), net.prefix_len())
     }
 }
@@ -39,12 +39,12 @@ pub(super) struct Seen {
 }
 
 impl Rivals {
-    pub(super) fn set(&mut self, subnet: &Arc<str>, claims: impl IntoIterator<Item = Claim>) {
+    pub(in crate::world) fn set(&mut self, subnet: &Arc<str>, claims: impl IntoIterator<Item = Claim>) {
         self.0.set(subnet, claims);
     }
 
     /// The subnet and all that a chain of conflicts could connect to it, unless they were seen before.
-    pub(super) fn group(&self, subnet: &Arc<str>, seen: &mut Seen) -> Vec<Arc<str>> {
+    pub(in crate::world) fn group(&self, subnet: &Arc<str>, seen: &mut Seen) -> Vec<Arc<str>> {
         let mut group = Vec::from_iter(seen.subnets.insert(subnet.clone()).then(|| subnet.clone()));
         let mut next = 0;
         while let Some(member) = group.get(next).cloned() {
@@ -57,7 +57,7 @@ impl Rivals {
     }
 
     /// The subnets that a claim may conflict with directly.
-    pub(super) fn of<'a>(&'a self, claim: &'a Claim) -> impl Iterator<Item = &'a Arc<str>> {
+    pub(in crate::world) fn of<'a>(&'a self, claim: &'a Claim) -> impl Iterator<Item = &'a Arc<str>> {
         self.related(claim).into_iter().flat_map(|related| self.0.owners(related))
     }
 

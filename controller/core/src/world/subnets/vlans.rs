@@ -3,21 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{ByName, Views, World};
 use crate::model::projected::VlanView;
 use crate::model::watched::Vlan;
+use crate::world::{ByName, Views, World};
 
 /// All Vlans.
 #[derive(Default)]
-pub(super) struct Vlans {
-    pub(super) objects: ByName<Arc<Vlan>>,
-    pub(super) views: Views<VlanView>,
+pub(in crate::world) struct Vlans {
+    pub(in crate::world) objects: ByName<Arc<Vlan>>,
+    pub(in crate::world) views: Views<VlanView>,
     /// Something has changed since they were projected.
-    pub(super) stale: bool,
+    pub(in crate::world) stale: bool,
 }
 
 /// The id and provider, also from the deprecated fields.
-pub(super) fn place(vlan: &Vlan) -> (i32, Arc<str>) {
+pub(in crate::world) fn place(vlan: &Vlan) -> (i32, Arc<str>) {
     let spec = &vlan.spec;
     let id = if spec.id == 0 { spec.vlan_id } else { spec.id };
     let provider = if spec.provider.is_empty() { &spec.provider_interface_name } else { &spec.provider };
@@ -25,7 +25,7 @@ pub(super) fn place(vlan: &Vlan) -> (i32, Arc<str>) {
 }
 
 impl World {
-    pub(super) fn set_vlan(&mut self, vlan: Arc<Vlan>) {
+    pub(in crate::world) fn set_vlan(&mut self, vlan: Arc<Vlan>) {
         let old = self.vlans.objects.insert(vlan.meta.name.clone(), vlan.clone());
         let decides = |vlan: &Vlan| (place(vlan), vlan.meta.uid.clone(), vlan.meta.deleting_at.is_some());
         let events = old.is_none_or(|old| decides(&old) != decides(&vlan));
@@ -33,7 +33,7 @@ impl World {
         self.providers.stale |= events;
     }
 
-    pub(super) fn remove_vlan(&mut self, name: &Arc<str>) {
+    pub(in crate::world) fn remove_vlan(&mut self, name: &Arc<str>) {
         self.vlans.objects.remove(name);
         self.vlans.stale = true;
         self.providers.stale = true;

@@ -2,17 +2,20 @@
 
 use std::sync::Arc;
 
-use crds::VpcSpec;
+use crds::{AddedFields, VpcSpec};
 
-use crate::model::io::Config;
+use crate::model::config::Config;
 use crate::model::projected::VpcView;
 use crate::model::validate::{self, accepted};
 use crate::model::watched::Vpc;
 
-pub(super) fn project(config: &Config, vpc: &Vpc, before: Option<&VpcView>) -> VpcView {
+pub(in crate::world) fn project(config: &Config, vpc: &Vpc, before: Option<&VpcView>) -> VpcView {
     let (name, requested) = (&vpc.meta.name, VpcView::new(&vpc.meta, &vpc.spec));
     let before = before.filter(|before| before.uid == requested.uid && !before.never_accepted);
-    let recorded = || accepted::restore(vpc.status.accepted_spec.as_ref()?, &vpc.spec.base).map(Arc::new);
+    let recorded = || {
+        let spec = accepted::restore(vpc.status.accepted_spec.as_ref()?, &vpc.spec)?;
+        Some(Arc::new(spec.without_added()))
+    };
     // Its router was created by an earlier release, or by Kube-OVN.
     let inherited = || vpc.status.standby.then(|| requested.spec.clone());
     let default = || (*name == config.cluster_router).then(Arc::default);
@@ -31,7 +34,7 @@ pub(super) fn project(config: &Config, vpc: &Vpc, before: Option<&VpcView>) -> V
         }
         None => {
             // Pods of its namespaces wait for it; they do not fall back to the default VPC.
-            let VpcSpec { namespaces, default_subnet, .. } = vpc.spec.base.clone();
+            let VpcSpec { namespaces, default_subnet, .. } = vpc.spec.clone();
             let spec = Arc::new(VpcSpec { namespaces, default_subnet, ..VpcSpec::default() });
             VpcView { spec, rejected: Some(message.into()), never_accepted: true, ..requested }
         }

@@ -6,15 +6,21 @@ use std::sync::Arc;
 
 use crds::net::IpRange;
 
-use super::World;
-use super::allocations::Owner;
-use super::ip_requests::{Demand, RequestState};
 use crate::ipam::{Choice, Error, Request};
 use crate::model::owner::GeneratedFor;
 use crate::model::watched::Vip;
+use crate::world::World;
+use crate::world::addresses::allocations::Owner;
+use crate::world::addresses::ip_requests::{Demand, RequestState};
+use crate::world::addresses::vips;
 
 /// Why a pod loses its address. The owner of a TenantNetwork cannot delete the pods of a namespace that it removes.
-pub(super) fn eviction(world: &World, namespace: &Arc<str>, pod: &str, subnet: &Arc<str>) -> Option<String> {
+pub(in crate::world) fn eviction(
+    world: &World,
+    namespace: &Arc<str>,
+    pod: &str,
+    subnet: &Arc<str>,
+) -> Option<String> {
     let vpc = &world.subnet_views.get(subnet)?.spec.vpc;
     GeneratedFor::of(&world.vpcs.get(vpc.as_str())?.object.meta)?;
     world.stores().vpc_refusal(&world.config, namespace, vpc)?;
@@ -26,7 +32,7 @@ pub(super) fn eviction(world: &World, namespace: &Arc<str>, pod: &str, subnet: &
 fn misplaced_subnet(world: &World, namespace: &Arc<str>, subnet: &str) -> Option<String> {
     let stores = world.stores();
     if !stores.is_restricted(namespace)
-        || crds::routed::is_segment(subnet)
+        || super::routed::is_shared_by_blocks(subnet)
         || *world.subnet_views.get(subnet)?.spec.vpc != *world.config.cluster_router
     {
         return None;
@@ -45,7 +51,7 @@ fn misplaced_subnet(world: &World, namespace: &Arc<str>, subnet: &str) -> Option
 
 impl World {
     /// Records what a Vpc admits, after any change to it.
-    pub(super) fn note_admitted(&mut self, vpc: &Arc<str>) {
+    pub(in crate::world) fn note_admitted(&mut self, vpc: &Arc<str>) {
         let before = self.stores().vpc_namespaces(vpc).cloned();
         let stored = self.vpcs.get(vpc);
         let tenant = stored.and_then(|stored| GeneratedFor::of(&stored.object.meta));
@@ -69,7 +75,7 @@ impl World {
         }
     }
 
-    pub(super) fn admit(&self, owner: &Owner, mut demand: Box<Demand>) -> RequestState {
+    pub(in crate::world) fn admit(&self, owner: &Owner, mut demand: Box<Demand>) -> RequestState {
         let (Owner::Pod(namespace, pod) | Owner::Attachment(namespace, pod, _)) = owner else {
             return RequestState::Demand(demand);
         };
@@ -112,17 +118,22 @@ impl World {
         problem.map_or(RequestState::Demand(demand), |message| RequestState::Refuse(Error::Blocked(message)))
     }
 
-    pub(super) fn refusal(&self, namespace: &Arc<str>, pod: &str, subnet: &Arc<str>) -> Option<String> {
+    pub(in crate::world) fn refusal(
+        &self,
+        namespace: &Arc<str>,
+        pod: &str,
+        subnet: &Arc<str>,
+    ) -> Option<String> {
         let (spec, bound) = (&self.subnet_views.get(subnet)?.spec, || self.namespace_subnets(namespace));
         self.stores().pod_refusal(&self.config, (namespace, pod), (subnet, spec), bound)
     }
 
     /// Whether a new pod could take a Vip's addresses.
-    pub(super) fn may_carry(&self, namespace: &Arc<str>, pod: &str, vip: &Vip) -> bool {
+    pub(in crate::world) fn may_carry(&self, namespace: &Arc<str>, pod: &str, vip: &Vip) -> bool {
         let open = vip.spec.namespace.is_empty() && !self.stores().is_restricted(namespace);
         (open || *vip.spec.namespace == **namespace)
             && GeneratedFor::of(&vip.meta).is_none()
-            && self.refusal(namespace, pod, &super::vips::subnet_of(vip).into()).is_none()
+            && self.refusal(namespace, pod, &vips::subnet_of(vip).into()).is_none()
     }
 
     /// Keeps a restricted request inside its namespace's pools, and names what it asks for beyond them.
@@ -151,7 +162,7 @@ impl World {
                     Some(pool) => granted.contains(pool) || self.rack_pools(name).any(|rack| rack == pool),
                     None => !request.pools.contains_key(name) && !excluded(ip),
                 };
-                if !allowed || self.node_ips.contains(ip) {
+                if !allowed || self.node_index.ips().contains(ip) {
                     return Some(format!("address {ip}"));
                 }
             }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use super::World;
 use crate::ipam::Error;
+use crate::world::World;
 
 /// The error as the users of `namespace` may see it.
-pub(super) fn hide(world: &World, namespace: &Arc<str>, mut error: Error) -> Error {
+pub(in crate::world) fn hide(world: &World, namespace: &Arc<str>, mut error: Error) -> Error {
     if let Error::Conflict { holder, .. } | Error::ListExhausted { holder, .. } = &mut error
         && world.stores().is_restricted(namespace)
     {

@@ -10,19 +10,19 @@ use std::sync::Arc;
 
 use crds::net;
 
-use super::World;
-use super::allocations::Owner;
-use super::ip_requests::{Demand, RequestState};
 use crate::ipam::{Choice, Error, Request};
 use crate::model::watched::Pod;
 use crate::stores::Relation;
+use crate::world::World;
+use crate::world::addresses::allocations::Owner;
+use crate::world::addresses::ip_requests::{Demand, RequestState};
 
 /// How many addresses on other nodes one allocation skips in each CIDR, which bounds its work.
 const MOST_SKIPPED: usize = 1024;
 
 /// The ports of custom VPCs that are probed, or may be once their pod returns.
 #[derive(Default)]
-pub(super) struct ProbedPorts {
+pub(in crate::world) struct ProbedPorts {
     nodes: Relation<Arc<str>, Arc<str>>,
     addresses: Relation<Arc<str>, IpAddr>,
     /// The addresses that outlive their pod, and so can appear on any node.
@@ -44,7 +44,7 @@ fn in_custom_vpc(world: &World, subnet: &str) -> bool {
 }
 
 /// Updates the index after a port's allocation or pod may have changed.
-pub(super) fn index(world: &mut World, port: &Arc<str>) {
+pub(in crate::world) fn index(world: &mut World, port: &Arc<str>) {
     let mut node = None;
     let mut addresses = Vec::new();
     if let Some(allocation) = world.ipam.lease(port).filter(|it| in_custom_vpc(world, &it.subnet)) {
@@ -66,7 +66,7 @@ pub(super) fn index(world: &mut World, port: &Arc<str>) {
 }
 
 /// Steers a probed pod's request away from the addresses that its node probes in other networks.
-pub(super) fn separate(world: &World, owner: &Owner, mut demand: Box<Demand>) -> RequestState {
+pub(in crate::world) fn separate(world: &World, owner: &Owner, mut demand: Box<Demand>) -> RequestState {
     let request = &mut demand.request;
     let keeps_address = demand.from.is_some()
         || world.ipam.lease(&request.port).is_some_and(|held| world.fits(held, request));

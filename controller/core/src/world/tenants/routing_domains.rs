@@ -13,19 +13,19 @@ use std::sync::Arc;
 use crds::net::{self, DualNets};
 use ipnet::IpNet;
 
-use super::World;
 use crate::model::owner::GeneratedFor;
 use crate::model::projected::SubnetView;
 use crate::stores::{Domain, Relation};
+use crate::world::World;
 
 /// A CIDR's first address and prefix length. It sorts right before the CIDRs inside it.
 type Block = (IpAddr, u8);
 
 /// A domain has the name of its first VPC.
 #[derive(Default)]
-pub(super) struct Domains {
+pub(in crate::world) struct Domains {
     /// VPCs whose spec or subnets have changed.
-    pub(super) stale: BTreeSet<Arc<str>>,
+    pub(in crate::world) stale: BTreeSet<Arc<str>>,
     vpcs: Relation<Arc<str>, Arc<str>>,
     blocks: Relation<Arc<str>, Block>,
     /// The blocks with addresses that occur in two domains.
@@ -79,7 +79,7 @@ impl Domains {
 
 impl World {
     /// Updates the domains of stale VPCs, and those that start or stop sharing addresses with them.
-    pub(super) fn index_domains(&mut self) {
+    pub(in crate::world) fn index_domains(&mut self) {
         if self.domains.stale.is_empty() {
             return;
         }
@@ -122,7 +122,7 @@ impl World {
     }
 
     /// The VPC and all that mutual peerings connect it to; none if it does not exist.
-    pub(super) fn peered(&self, vpc: &str) -> BTreeSet<Arc<str>> {
+    pub(in crate::world) fn peered(&self, vpc: &str) -> BTreeSet<Arc<str>> {
         let peers = |vpc: &str| {
             let stored = self.vpcs.get(vpc).filter(|it| GeneratedFor::of(&it.object.meta).is_none());
             let peerings = stored.into_iter().flat_map(|vpc| &vpc.view.spec.vpc_peerings);

@@ -7,21 +7,21 @@ use std::sync::Arc;
 use crds::{keys, names};
 use serde::Deserialize;
 
-use super::allocations::Owner;
-use super::{World, project};
 use crate::model::projected::{Interface, Interfaces};
 use crate::model::strings::json_ignoring_case;
 use crate::model::watched::{Meta, Nad, NadKind, StringMap};
 use crate::stores::{SYSTEM_NAMESPACE, Tracked};
+use crate::world::addresses::allocations::Owner;
+use crate::world::{World, project};
 
 /// Namespace and name.
 type Name = (Arc<str>, Arc<str>);
 
 /// NetworkAttachmentDefinitions and the interfaces that use them.
 #[derive(Default)]
-pub(super) struct Attachments {
+pub(in crate::world) struct Attachments {
     pub(super) nads: BTreeMap<Name, Arc<Nad>>,
-    pub(super) pods: Tracked<Name, Arc<Interfaces>>,
+    pub(in crate::world) pods: Tracked<Name, Arc<Interfaces>>,
     /// Pods that name a definition.
     by_nad: BTreeMap<Name, BTreeSet<Name>>,
     /// Definitions that a pod names.
@@ -34,9 +34,9 @@ pub(super) struct Attachments {
 pub(super) struct Selection {
     name: String,
     namespace: Option<String>,
-    pub(super) interface: Option<String>,
+    pub(in crate::world) interface: Option<String>,
     ips: Option<Vec<String>>,
-    pub(super) mac: Option<String>,
+    pub(in crate::world) mac: Option<String>,
 }
 
 /// The annotation, as JSON or in its short form `ns/name@interface,…`.
@@ -90,7 +90,7 @@ const REQUESTS: [(&str, &str); 15] = [
 ];
 
 /// Whether the controller has published the interface's address.
-pub(super) fn published(meta: &Meta, provider: &str) -> bool {
+pub(in crate::world) fn published(meta: &Meta, provider: &str) -> bool {
     let value = if provider == keys::DEFAULT_PROVIDER {
         meta.annotations.get(keys::ALLOCATED)
     } else {
@@ -139,7 +139,7 @@ fn requests(meta: &Meta, [provider, usually]: [&str; 2], selection: &Selection, 
 impl Attachments {
     /// Why a restricted pod's networks are refused. No Subnet grants another plugin's network, so its definition
     /// must be in the pod's namespace. Multus may understand an annotation that Weir does not.
-    pub(super) fn network_refusal(&self, namespace: &Arc<str>, name: &Arc<str>) -> Option<String> {
+    pub(in crate::world) fn network_refusal(&self, namespace: &Arc<str>, name: &Arc<str>) -> Option<String> {
         let (pod, all) = ((namespace.clone(), name.clone()), self);
         if let Some(problem) = &all.pods.get(&pod)?.problem {
             return Some(problem.to_string());
@@ -169,14 +169,19 @@ impl Attachments {
         Some(shared)
     }
 
-    pub(super) fn interface(&self, namespace: &str, name: &str, provider: &str) -> Option<&Interface> {
+    pub(in crate::world) fn interface(
+        &self,
+        namespace: &str,
+        name: &str,
+        provider: &str,
+    ) -> Option<&Interface> {
         let pod: Name = (namespace.into(), name.into());
         self.pods.get(&pod)?.list.iter().find(|interface| &*interface.provider == provider)
     }
 }
 
 impl World {
-    pub(super) fn set_nad(&mut self, nad: Arc<Nad>) {
+    pub(in crate::world) fn set_nad(&mut self, nad: Arc<Nad>) {
         let name = (nad.meta.namespace.clone(), nad.meta.name.clone());
         let old = self.attachments.nads.insert(name.clone(), nad.clone());
         if old.is_none_or(|old| old.kind != nad.kind) {
@@ -184,7 +189,7 @@ impl World {
         }
     }
 
-    pub(super) fn remove_nad(&mut self, name: &Name) {
+    pub(in crate::world) fn remove_nad(&mut self, name: &Name) {
         self.attachments.nads.remove(name);
         self.networks_changed(name);
     }
@@ -197,7 +202,7 @@ impl World {
     }
 
     /// Recomputes a pod's interfaces.
-    pub(super) fn project_interfaces(&mut self, namespace: &Arc<str>, name: &Arc<str>) {
+    pub(in crate::world) fn project_interfaces(&mut self, namespace: &Arc<str>, name: &Arc<str>) {
         let pod: Name = (namespace.clone(), name.clone());
         let stored = self.stored_pod(namespace, name);
         let concerned = stored.is_some_and(|stored| stored.view.networks);
@@ -234,7 +239,7 @@ impl World {
         }
     }
 
-    pub(super) fn interfaces_of(&self, meta: &Meta) -> (Option<Interfaces>, BTreeSet<Name>) {
+    pub(in crate::world) fn interfaces_of(&self, meta: &Meta) -> (Option<Interfaces>, BTreeSet<Name>) {
         let mut interfaces = Interfaces { default: true, ..Interfaces::default() };
         let mut nads = BTreeSet::new();
         let owner = self.vms.base_name(&meta.namespace, &meta.name);
@@ -361,12 +366,12 @@ impl World {
     }
 
     /// The subnet of an attachment: the first whose provider is the interface's.
-    pub(super) fn subnets_of_provider(&self, provider: &str) -> Vec<Arc<str>> {
+    pub(in crate::world) fn subnets_of_provider(&self, provider: &str) -> Vec<Arc<str>> {
         self.all_of_provider(provider).take(1).cloned().collect()
     }
 
     /// All of them.
-    pub(super) fn all_of_provider(&self, provider: &str) -> impl Iterator<Item = &Arc<str>> {
+    pub(in crate::world) fn all_of_provider(&self, provider: &str) -> impl Iterator<Item = &Arc<str>> {
         let whole = provider.find(".ovn.").map_or(provider, |at| provider.get(..at + 4).unwrap_or(provider));
         self.subnet_views
             .iter()

@@ -5,22 +5,26 @@
 
 use std::sync::Arc;
 
-use crds::{keys, routed};
+use crds::keys;
 
-use super::allocations::Owner;
-use super::ip_requests::{Demand, RequestState};
-use super::{World, attachments};
+use super::attachments;
 use crate::ipam::{Error, Request};
 use crate::model::compiled::Kind;
 use crate::model::owner::is_named_like_tenant_subnet;
 use crate::model::reasons::{ADDRESS_REPLACED, MAC_REPLACED};
 use crate::model::watched::{Meta, Pod};
+use crate::world::World;
+use crate::world::addresses::allocations::Owner;
+use crate::world::addresses::ip_requests::{Demand, RequestState};
+use crate::world::addresses::records;
+use crate::world::tenants::holders;
+use crate::world::tenants::routed;
 
 /// Why a pod cannot have what its annotations say. The pod's unit removes those that the reason names, and the pod
 /// then asks as a new one.
-pub(super) struct Replacement {
-    pub(super) reason: &'static str,
-    pub(super) message: String,
+pub(in crate::world) struct Replacement {
+    pub(in crate::world) reason: &'static str,
+    pub(in crate::world) message: String,
 }
 
 /// A running pod cannot change its addresses. The API server sets the phase after the first admission webhooks.
@@ -30,14 +34,14 @@ fn is_starting(pod: &Pod) -> bool {
 
 /// The subnets for an interface whose annotations name `named`. A TenantNetwork's Subnet has the network's UID in its
 /// name, so a restored pod follows to the network that has taken its place. So it does to its namespace's new block.
-pub(super) fn follow_network(
+pub(in crate::world) fn follow_network(
     world: &World,
     pod: &Meta,
     provider: &str,
     named: Vec<Arc<str>>,
 ) -> Result<Vec<Arc<str>>, Error> {
     let [former] = &named[..] else { return Ok(named) };
-    if !is_named_like_tenant_subnet(former) && !routed::is_segment(former) {
+    if !is_named_like_tenant_subnet(former) && !routed::is_shared_by_blocks(former) {
         return Ok(named);
     }
     let was_served = pod.annotations.contains_key(&keys::pod_key(provider, "cidr"));
@@ -46,7 +50,7 @@ pub(super) fn follow_network(
         return Ok(named);
     }
 
-    if routed::is_segment(former) {
+    if routed::is_shared_by_blocks(former) {
         let current = world.namespace_subnets(&pod.namespace);
         return Ok(if current.contains(former) { named } else { current.to_vec() });
     }
@@ -79,7 +83,7 @@ pub(super) fn follow_network(
 }
 
 /// Whether an IP object from a backup would hold a starting pod in the Subnet of a former TenantNetwork.
-pub(super) fn is_of_former_network(world: &World, port: &str, subnet: &str) -> bool {
+pub(in crate::world) fn is_of_former_network(world: &World, port: &str, subnet: &str) -> bool {
     let Some(Owner::Pod(namespace, name) | Owner::Attachment(namespace, name, _)) =
         world.allocations.wanted.get(port)
     else {
@@ -92,7 +96,11 @@ pub(super) fn is_of_former_network(world: &World, port: &str, subnet: &str) -> b
 }
 
 /// Like [`replacement`], for a stored pod's port that has no address.
-pub(super) fn replacement_of_port(world: &World, port: &Arc<str>, owner: &Owner) -> Option<Replacement> {
+pub(in crate::world) fn replacement_of_port(
+    world: &World,
+    port: &Arc<str>,
+    owner: &Owner,
+) -> Option<Replacement> {
     let (Owner::Pod(namespace, name) | Owner::Attachment(namespace, name, _)) = owner else { return None };
     if !world.published(port) || world.allocations.has_row(port) {
         return None;
@@ -100,7 +108,7 @@ pub(super) fn replacement_of_port(world: &World, port: &Arc<str>, owner: &Owner)
 
     let stored = world.stored_pod(namespace, name)?;
     let meta = &stored.object.meta;
-    let request = Request { port: port.clone(), avoid: world.node_ips.clone(), ..Request::default() };
+    let request = Request { port: port.clone(), avoid: world.node_index.ips().clone(), ..Request::default() };
     let asked = match owner {
         Owner::Attachment(_, _, provider) => {
             world.attachment_request((&stored.view, meta), provider, None, request)
@@ -112,7 +120,12 @@ pub(super) fn replacement_of_port(world: &World, port: &Arc<str>, owner: &Owner)
 }
 
 /// Whether a pod has to give up the addresses in its annotations. It does only if it can have others.
-pub(super) fn replacement(world: &World, pod: &Pod, owner: &Owner, request: &Request) -> Option<Replacement> {
+pub(in crate::world) fn replacement(
+    world: &World,
+    pod: &Pod,
+    owner: &Owner,
+    request: &Request,
+) -> Option<Replacement> {
     let meta = &pod.meta;
     let provider = match owner {
         Owner::Attachment(_, _, provider) => provider,
@@ -126,8 +139,8 @@ pub(super) fn replacement(world: &World, pod: &Pod, owner: &Owner, request: &Req
     let without_mac = Request { mac: None, ..request.clone() };
     let without_addresses = Request { v4: None, v6: None, ..without_mac.clone() };
     // But a routed namespace that has another block does not get its former one.
-    let is_routed = request.subnets.iter().all(|subnet| routed::is_segment(subnet));
-    if is_routed && awaits_block(world, &meta.namespace) {
+    let is_routed = routed::needs_block(request);
+    if is_routed && routed::awaits_block(world, &meta.namespace) {
         return None;
     }
     let granted = if is_routed { &without_addresses } else { &without_mac };
@@ -156,7 +169,7 @@ pub(super) fn replacement(world: &World, pod: &Pod, owner: &Owner, request: &Req
     }
 
     let is_served = |request: &Request| matches!(attempt(world, owner, request), RequestState::Demand(_));
-    let error = super::holders::hide(world, &meta.namespace, error);
+    let error = holders::hide(world, &meta.namespace, error);
     if is_served(&without_mac) {
         let message = format!("the pod gets a new MAC address instead of its former one: {error}");
         return Some(Replacement { reason: MAC_REPLACED, message });
@@ -167,18 +180,8 @@ pub(super) fn replacement(world: &World, pod: &Pod, owner: &Owner, request: &Req
     })
 }
 
-/// Whether a restored namespace names a block that it does not have yet. Its unit corrects the annotation once it has
-/// all that it can get.
-fn awaits_block(world: &World, namespace: &Arc<str>) -> bool {
-    let named = world.namespaces.get(namespace).and_then(|it| it.object.meta.annotations.get(keys::IP_POOL));
-    let own = world.namespace_pools(namespace);
-    let mut blocks =
-        named.into_iter().flat_map(|names| names.split(',')).filter(|it| routed::segment_of(it).is_some());
-    blocks.any(|block| own.iter().all(|pool| **pool != *block))
-}
-
 /// The order in which waiting ports are served. Those that name their addresses go first, so that no other takes them.
-pub(super) fn rank(world: &World, port: &str) -> u8 {
+pub(in crate::world) fn rank(world: &World, port: &str) -> u8 {
     let names_address = match world.allocations.wanted.get(port) {
         Some(Owner::Vip(name)) => world
             .vips
@@ -216,7 +219,7 @@ fn attempt(world: &World, owner: &Owner, request: &Request) -> RequestState {
 fn is_leftover(world: &World, port: &Arc<str>) -> bool {
     !world.allocations.wanted.contains_key(port)
         && world.kept(port).is_none()
-        && world.ips.get(port).is_none_or(|ip| super::records::is_generated(ip))
+        && world.ips.get(port).is_none_or(|ip| records::is_generated(ip))
 }
 
 /// Whether another pod of the namespace has the MAC address. A restored pod would have that one's name and port.
@@ -229,7 +232,7 @@ fn is_copy_of_neighbor(world: &World, pod: &Meta, request: &Request) -> bool {
 
 /// Whether an interface has lost the annotation that marks its address as published.
 pub(super) fn is_withdrawn(old: &Meta, new: &Meta) -> bool {
-    let mut providers = super::project::published_providers(old).chain([keys::DEFAULT_PROVIDER]);
+    let mut providers = crate::world::project::published_providers(old).chain([keys::DEFAULT_PROVIDER]);
     old.uid == new.uid
         && providers.any(|it| attachments::published(old, it) && !attachments::published(new, it))
 }

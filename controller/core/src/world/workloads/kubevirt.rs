@@ -10,20 +10,20 @@ use std::sync::Arc;
 use crds::{keys, names};
 use sha2::{Digest, Sha256};
 
-use super::allocations::Owner;
 use super::retain::WorkloadKey;
-use super::{World, project};
 use crate::model::compiled::Kind;
 use crate::model::projected::{Allocation, MACHINE, Placement, VmView};
 use crate::model::watched::{Meta, Migration, Pod, Vm};
 use crate::stores::Tracked;
+use crate::world::addresses::allocations::Owner;
+use crate::world::{World, project};
 
 /// Namespace and name.
 type Name = (Arc<str>, Arc<str>);
 
 /// What is known about VMs.
 #[derive(Default)]
-pub(super) struct Vms {
+pub(in crate::world) struct Vms {
     vms: BTreeMap<Name, Arc<Vm>>,
     instances: BTreeMap<Name, Arc<Vm>>,
     migrations: BTreeMap<Name, Arc<Migration>>,
@@ -32,16 +32,16 @@ pub(super) struct Vms {
     of_pod: BTreeMap<Name, Arc<str>>,
     /// Ports that pods of a VM want.
     ports: BTreeMap<Name, BTreeSet<Arc<str>>>,
-    pub(super) views: Tracked<Name, Arc<VmView>>,
+    pub(in crate::world) views: Tracked<Name, Arc<VmView>>,
 }
 
 impl Vms {
-    pub(super) fn view(&self, namespace: &str, name: &str) -> Option<Arc<VmView>> {
+    pub(in crate::world) fn view(&self, namespace: &str, name: &str) -> Option<Arc<VmView>> {
         self.views.get(&(namespace.into(), name.into())).cloned()
     }
 
     /// The VM that a pod runs.
-    pub(super) fn of_pod(&self, namespace: &str, pod: &str) -> Option<&Arc<str>> {
+    pub(in crate::world) fn of_pod(&self, namespace: &str, pod: &str) -> Option<&Arc<str>> {
         if self.of_pod.is_empty() {
             return None;
         }
@@ -54,12 +54,12 @@ impl Vms {
     }
 
     /// The pods of a VM.
-    pub(super) fn pods_of_vm(&self, machine: &Name) -> Vec<Arc<str>> {
+    pub(in crate::world) fn pods_of_vm(&self, machine: &Name) -> Vec<Arc<str>> {
         self.pods.get(machine).into_iter().flatten().cloned().collect()
     }
 
     /// What the names of a pod's ports begin with: the VM that it runs, or itself.
-    pub(super) fn base_name(&self, namespace: &str, pod: &str) -> Arc<str> {
+    pub(in crate::world) fn base_name(&self, namespace: &str, pod: &str) -> Arc<str> {
         self.of_pod(namespace, pod).cloned().unwrap_or_else(|| pod.into())
     }
 }
@@ -69,7 +69,7 @@ fn deleting(machine: &Vm) -> bool {
 }
 
 impl World {
-    pub(super) fn set_vm(&mut self, kind: Kind, machine: Arc<Vm>) {
+    pub(in crate::world) fn set_vm(&mut self, kind: Kind, machine: Arc<Vm>) {
         let name: Name = (machine.meta.namespace.clone(), machine.meta.name.clone());
         let index = &mut self.vms;
         let known = if kind == Kind::VirtualMachine { &mut index.vms } else { &mut index.instances };
@@ -99,7 +99,7 @@ impl World {
         }
     }
 
-    pub(super) fn remove_vm(&mut self, kind: Kind, name: &Name) {
+    pub(in crate::world) fn remove_vm(&mut self, kind: Kind, name: &Name) {
         let index = &mut self.vms;
         let known = if kind == Kind::VirtualMachine { &mut index.vms } else { &mut index.instances };
         let old = known.remove(name);
@@ -112,7 +112,7 @@ impl World {
         self.project_vm(name);
     }
 
-    pub(super) fn set_migration(&mut self, migration: Arc<Migration>) {
+    pub(in crate::world) fn set_migration(&mut self, migration: Arc<Migration>) {
         let name: Name = (migration.meta.namespace.clone(), migration.meta.name.clone());
         let concerned = (name.0.clone(), migration.instance.clone());
         let old = self.vms.migrations.insert(name, migration);
@@ -122,7 +122,7 @@ impl World {
         self.project_vm(&concerned);
     }
 
-    pub(super) fn remove_migration(&mut self, name: &Name) {
+    pub(in crate::world) fn remove_migration(&mut self, name: &Name) {
         if let Some(old) = self.vms.migrations.remove(name) {
             self.project_vm(&(name.0.clone(), old.instance.clone()));
         }
@@ -253,7 +253,7 @@ impl World {
     }
 
     /// Updates the ports that a VM's pods want. The active pod configures a shared port.
-    pub(super) fn want_vm(&mut self, machine: &Name) {
+    pub(in crate::world) fn want_vm(&mut self, machine: &Name) {
         let (namespace, name) = machine;
         let mut wanted: BTreeMap<Arc<str>, Owner> = BTreeMap::new();
         for pod in self.living(machine) {
@@ -317,7 +317,7 @@ impl World {
 }
 
 /// The key under which a VM's addresses are kept.
-pub(super) fn workload((namespace, name): &Name) -> WorkloadKey {
+pub(in crate::world) fn workload((namespace, name): &Name) -> WorkloadKey {
     (Kind::VirtualMachine, namespace.clone(), name.clone())
 }
 

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use crds::{keys, names, net};
 
-use super::{ReadKey, Stored, World, backups, project};
+use super::backups;
 use crate::ipam::Prefix;
 use crate::model::config::Config;
 use crate::model::projected::PodView;
 use crate::model::watched::{Meta, Namespace, Pod};
+use crate::world::{ReadKey, Stored, World, project};
 
 /// The CIDRs with which the daemon has configured a pod's interfaces.
 fn prefixes(config: &Config, pod: &Meta, view: &PodView) -> Vec<Prefix> {
@@ -25,7 +26,7 @@ fn prefixes(config: &Config, pod: &Meta, view: &PodView) -> Vec<Prefix> {
 }
 
 impl World {
-    pub(super) fn set_pod(&mut self, unix_s: i64, pod: Arc<Pod>) {
+    pub(in crate::world) fn set_pod(&mut self, unix_s: i64, pod: Arc<Pod>) {
         let (namespace, name) = (pod.meta.namespace.clone(), pod.meta.name.clone());
         let mut view = project::pod(&pod, unix_s, self.config.keep_vm_ip);
         view.previous_ips = project::previous_ips(&pod, &self.config.previous_pod_cidrs);
@@ -36,10 +37,10 @@ impl World {
         let before = self.stored_pod(&namespace, &name).and_then(|s| answers(&s.object));
         let now = answers(&pod);
         if let Some(at) = old.as_ref().and_then(|(_, at)| *at) {
-            self.graces.remove(&(at, namespace.clone(), name.clone()));
+            self.intake.set_grace(&namespace, &name, at, false);
         }
         if let Some(at) = pod.meta.deleting_at.filter(|_| view.wants_network) {
-            self.graces.insert((at, namespace.clone(), name.clone()));
+            self.intake.set_grace(&namespace, &name, at, true);
         }
         self.emit_security_change(&pod);
         let former =
@@ -71,7 +72,7 @@ impl World {
         }
     }
 
-    pub(super) fn remove_pod(&mut self, namespace: &Arc<str>, name: &Arc<str>) {
+    pub(in crate::world) fn remove_pod(&mut self, namespace: &Arc<str>, name: &Arc<str>) {
         let Some(pods) = self.pods.get_mut(namespace) else { return };
         let Some(stored) = pods.remove(name) else { return };
         if pods.is_empty() {
@@ -79,7 +80,7 @@ impl World {
         }
         self.ipam.replace_prefixes(&prefixes(&self.config, &stored.object.meta, &stored.view), Vec::new());
         if let Some(at) = stored.object.meta.deleting_at {
-            self.graces.remove(&(at, namespace.clone(), name.clone()));
+            self.intake.set_grace(namespace, name, at, false);
         }
         self.providers.note_agent(namespace, name, None);
         self.changed.insert(ReadKey::Pod(namespace.clone(), name.clone()));
@@ -93,7 +94,7 @@ impl World {
         }
     }
 
-    pub(super) fn set_namespace(&mut self, namespace: Arc<Namespace>) {
+    pub(in crate::world) fn set_namespace(&mut self, namespace: Arc<Namespace>) {
         let name = namespace.meta.name.clone();
         let view = (namespace.meta.uid.clone(), namespace.meta.labels.clone());
         let old = self.namespaces.get(&name).map(|s| s.view.clone());
@@ -116,7 +117,7 @@ impl World {
         self.bind(&name);
     }
 
-    pub(super) fn stored_pod(&self, namespace: &str, name: &str) -> Option<&Stored<Pod, PodView>> {
+    pub(in crate::world) fn stored_pod(&self, namespace: &str, name: &str) -> Option<&Stored<Pod, PodView>> {
         self.pods.get(namespace)?.get(name)
     }
 }

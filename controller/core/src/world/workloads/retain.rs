@@ -9,20 +9,22 @@ use std::sync::Arc;
 
 use crds::{keys, names, net};
 
-use super::allocations::Owner;
 use super::workload_ports::{PortState, WorkloadPortIndex};
-use super::{ByName, Views, World};
 use crate::ipam::{Error, PoolRequest, Request, pool_request};
 use crate::model::compiled::Kind;
 use crate::model::projected::{Allocation, INSTANCE, MACHINE, RetainedView};
 use crate::model::watched::{Ip, Meta, StringMap, Workload};
+use crate::world::addresses::allocations::Owner;
+use crate::world::tenants::admission;
+use crate::world::tenants::routed;
+use crate::world::{ByName, Views, World};
 
 /// Kind, namespace, name.
 pub(super) type WorkloadKey = (Kind, Arc<str>, Arc<str>);
 
 /// How long an address stays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Policy {
+pub(in crate::world) enum Policy {
     /// While the workload may have that pod: the default for StatefulSets, and `immutable`.
     Workload,
     /// Until its IP object is deleted by hand: `never`.
@@ -46,9 +48,9 @@ pub(super) struct Record {
 
 /// The retention state.
 #[derive(Default)]
-pub(super) struct Retention {
-    pub(super) workloads: BTreeMap<WorkloadKey, Arc<Workload>>,
-    pub(super) kept: Views<RetainedView>,
+pub(in crate::world) struct Retention {
+    pub(in crate::world) workloads: BTreeMap<WorkloadKey, Arc<Workload>>,
+    pub(in crate::world) kept: Views<RetainedView>,
     /// By port.
     records: ByName<Record>,
     /// Ports with a record.
@@ -57,12 +59,12 @@ pub(super) struct Retention {
 
 impl Retention {
     /// Whether the port's address may outlive its pod.
-    pub(super) fn has_record(&self, port: &str) -> bool {
+    pub(in crate::world) fn has_record(&self, port: &str) -> bool {
         self.records.contains_key(port)
     }
 
     /// A workload was recreated under the same name, and inherits nothing.
-    pub(super) fn recreated(&mut self, key: &WorkloadKey, old: &Arc<str>) {
+    pub(in crate::world) fn recreated(&mut self, key: &WorkloadKey, old: &Arc<str>) {
         for port in self.workload_ports.idle(key) {
             if let Some(record) = self.records.get_mut(port) {
                 record.uid = Some(old.clone());
@@ -70,14 +72,14 @@ impl Retention {
         }
     }
 
-    pub(super) fn forget(&mut self, port: &Arc<str>) {
+    pub(in crate::world) fn forget(&mut self, port: &Arc<str>) {
         let Some(record) = self.records.remove(port) else { return };
         let gone = PortState { allocated: false, idle: false, busy: false };
         self.workload_ports.put((&record.workload, &record.provider), port, gone);
     }
 
     /// A hint for the error if the pod's rollout is deadlocked.
-    pub(super) fn dead_lock(&self, meta: &Meta, error: &Error) -> Option<Arc<str>> {
+    pub(in crate::world) fn dead_lock(&self, meta: &Meta, error: &Error) -> Option<Arc<str>> {
         if !matches!(error, Error::PoolExhausted { .. } | Error::ListExhausted { .. }) {
             return None;
         }
@@ -97,7 +99,7 @@ impl Retention {
 
 /// The key of a pod's workload, and its UID if the pod names it. A Deployment's name is its ReplicaSet's
 /// without the pod template hash.
-pub(super) fn workload_of(meta: &Meta) -> Option<(WorkloadKey, Option<Arc<str>>)> {
+pub(in crate::world) fn workload_of(meta: &Meta) -> Option<(WorkloadKey, Option<Arc<str>>)> {
     meta.owners.iter().find_map(|owner| {
         let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
         match (group, &*owner.kind) {
@@ -116,7 +118,7 @@ pub(super) fn workload_of(meta: &Meta) -> Option<(WorkloadKey, Option<Arc<str>>)
 }
 
 /// The trailing number of a pod's name.
-pub(super) fn ordinal(pod: &str) -> Option<u64> {
+pub(in crate::world) fn ordinal(pod: &str) -> Option<u64> {
     pod.rsplit_once('-')?.1.parse().ok()
 }
 
@@ -124,7 +126,7 @@ pub(super) fn ordinal(pod: &str) -> Option<u64> {
 ///
 /// # Errors
 /// [`Error::InvalidRequest`] for another word, or one that has no meaning for the pod.
-pub(super) fn asked(meta: &Meta) -> Result<Option<Policy>, Error> {
+pub(in crate::world) fn asked(meta: &Meta) -> Result<Option<Policy>, Error> {
     let text = meta.annotations.get(keys::IP_RETAIN).map_or("", |text| text.trim());
     match text {
         "" => Ok(None),
@@ -146,7 +148,7 @@ pub(super) fn asked(meta: &Meta) -> Result<Option<Policy>, Error> {
 
 /// The instance of a virtual machine that a pod runs.
 fn instance_of(meta: &Meta) -> Option<Arc<str>> {
-    super::project::owner(meta).filter(|(kind, _)| &**kind == INSTANCE).map(|(_, name)| name)
+    crate::world::project::owner(meta).filter(|(kind, _)| &**kind == INSTANCE).map(|(_, name)| name)
 }
 
 fn record_of_pod(meta: &Meta, node: &Arc<str>, keep_vm_ip: bool) -> Option<Record> {
@@ -234,23 +236,23 @@ impl Record {
 }
 
 /// Annotations that the IP object of a pod needs to be kept after it.
-pub(super) fn annotations(meta: &Meta, keep_vm_ip: bool) -> StringMap {
+pub(in crate::world) fn annotations(meta: &Meta, keep_vm_ip: bool) -> StringMap {
     record_of_pod(meta, &"".into(), keep_vm_ip).map(|record| record.annotations()).unwrap_or_default()
 }
 
 /// Only users create IP objects without both Weir's finalizer and its label.
-pub(super) fn made_by_user(ip: &Ip) -> bool {
+pub(in crate::world) fn made_by_user(ip: &Ip) -> bool {
     let managed = |f: &Arc<str>| matches!(&**f, keys::FINALIZER | keys::DEPRECATED_FINALIZER);
     !ip.meta.finalizers.iter().any(managed) && !ip.meta.labels.contains_key(keys::IP_RESERVED_LABEL)
 }
 
 /// Whether a user has reserved the address.
-pub(super) fn reserved(ip: &Ip) -> bool {
+pub(in crate::world) fn reserved(ip: &Ip) -> bool {
     ip.meta.labels.get(keys::IP_RESERVED_LABEL).is_some_and(|value| &**value == "true")
 }
 
 impl World {
-    pub(super) fn set_workload(&mut self, kind: Kind, workload: Arc<Workload>) {
+    pub(in crate::world) fn set_workload(&mut self, kind: Kind, workload: Arc<Workload>) {
         let key = (kind, workload.meta.namespace.clone(), workload.meta.name.clone());
         let old = self.retention.workloads.insert(key.clone(), workload.clone());
         let same = old.is_some_and(|old| {
@@ -273,13 +275,16 @@ impl World {
         }
     }
 
-    pub(super) fn remove_workload(&mut self, key: &WorkloadKey) {
+    pub(in crate::world) fn remove_workload(&mut self, key: &WorkloadKey) {
         self.retention.workloads.remove(key);
         self.queue_idle(key);
     }
 
     /// Re-evaluates retained ports after a change of a subnet or of a namespace's subnets.
-    pub(super) fn requeue_retained(&mut self, concerned: impl Fn(&RetainedView, &Allocation) -> bool) {
+    pub(in crate::world) fn requeue_retained(
+        &mut self,
+        concerned: impl Fn(&RetainedView, &Allocation) -> bool,
+    ) {
         let kept = self.retention.kept.iter().filter(|(port, view)| {
             self.ipam.lease(port).is_some_and(|allocation| concerned(view, allocation))
         });
@@ -295,7 +300,7 @@ impl World {
     }
 
     /// Records the workload for which a pod's address will be retained.
-    pub(super) fn note_owner_of(&mut self, port: &Arc<str>, namespace: &str, name: &str) {
+    pub(in crate::world) fn note_owner_of(&mut self, port: &Arc<str>, namespace: &str, name: &str) {
         let Some(stored) = self.stored_pod(namespace, name) else { return };
         let record = record_of_pod(&stored.object.meta, &stored.object.node, self.config.keep_vm_ip);
         match record {
@@ -316,7 +321,7 @@ impl World {
     }
 
     /// Records the workload that an IP object names, unless a pod has already done so.
-    pub(super) fn note_record(&mut self, ip: &Ip) {
+    pub(in crate::world) fn note_record(&mut self, ip: &Ip) {
         if !self.retention.records.contains_key(&ip.meta.name)
             && !self.allocations.wanted.contains_key(&ip.meta.name)
             && let Some(record) = record_of_ip(ip, self.config.keep_vm_ip)
@@ -326,7 +331,7 @@ impl World {
     }
 
     /// Decides whether a port is retained, and returns the result.
-    pub(super) fn update_retention(&mut self, port: &Arc<str>, wanted: bool) -> bool {
+    pub(in crate::world) fn update_retention(&mut self, port: &Arc<str>, wanted: bool) -> bool {
         let kept = if wanted { None } else { self.keep(port) };
         let is_kept = kept.is_some();
         let allocated = self.ipam.lease(port).is_some();
@@ -346,7 +351,7 @@ impl World {
     }
 
     /// Whether an owner may take over an allocation that is not known to be its own.
-    pub(super) fn may_inherit(&self, allocation: &Allocation, owner: &Owner) -> bool {
+    pub(in crate::world) fn may_inherit(&self, allocation: &Allocation, owner: &Owner) -> bool {
         let (Owner::Pod(..) | Owner::Attachment(..), Some(pod)) = (owner, self.owner_meta(owner)) else {
             return true;
         };
@@ -366,7 +371,7 @@ impl World {
     }
 
     /// Whether an unwanted port's address is retained.
-    pub(super) fn keeps(&self, port: &Arc<str>) -> bool {
+    pub(in crate::world) fn keeps(&self, port: &Arc<str>) -> bool {
         self.keep(port).is_some()
     }
 
@@ -393,7 +398,7 @@ impl World {
         let allocation = self.ipam.lease(port)?;
         let record = self.retention.records.get(port)?;
         let evicted =
-            super::admission::eviction(self, &record.workload.1, &record.pod, &allocation.subnet).is_some();
+            admission::eviction(self, &record.workload.1, &record.pod, &allocation.subnet).is_some();
         if evicted || !self.retains(port, record, allocation) {
             return None;
         }
@@ -419,7 +424,7 @@ impl World {
         if record.policy == Policy::Never {
             // A tenant cannot delete IP objects, so its addresses end with its network.
             let subnet = &allocation.subnet;
-            if crds::routed::is_segment(subnet) {
+            if routed::is_shared_by_blocks(subnet) {
                 return self.namespaces.contains_key(&record.workload.1);
             }
             return !self.terminating_subnets.contains(subnet)
@@ -465,7 +470,7 @@ impl World {
     }
 
     /// Re-evaluates the retained ports of this pod name, which may have lost an interface.
-    pub(super) fn requeue_retained_of(&mut self, namespace: &str, name: &str) {
+    pub(in crate::world) fn requeue_retained_of(&mut self, namespace: &str, name: &str) {
         let base: Arc<str> = names::pod_port(name, namespace, keys::DEFAULT_PROVIDER).into();
         let kept = self.retention.kept.range(base.clone()..).map(|(port, _)| port);
         let kept: Vec<_> = kept.take_while(|port| port.starts_with(&*base)).cloned().collect();
@@ -505,7 +510,12 @@ impl World {
     }
 
     /// The kept port whose address a new pod of a Deployment takes over.
-    pub(super) fn spare_of(&self, meta: &Meta, provider: &str, request: &Request) -> Option<Arc<str>> {
+    pub(in crate::world) fn spare_of(
+        &self,
+        meta: &Meta,
+        provider: &str,
+        request: &Request,
+    ) -> Option<Arc<str>> {
         asked(meta).ok()??;
         let (workload, _) = workload_of(meta).filter(|(key, _)| key.0 == Kind::Deployment)?;
         let ports_of = self.retention.workload_ports.of(&workload, provider)?;

@@ -7,15 +7,15 @@ use std::sync::Arc;
 
 use crds::{keys, names};
 
-use super::World;
 use super::attachments::{Selection, published};
 use crate::ipam::mac;
 use crate::model::projected::MACHINE;
 use crate::model::watched::{Ip, Meta};
+use crate::world::World;
 
 impl World {
     /// The `macAddress` of the guest's NIC on the default network of a VM's pod.
-    pub(super) fn guest_mac(&self, pod: &Meta) -> Option<&Arc<str>> {
+    pub(in crate::world) fn guest_mac(&self, pod: &Meta) -> Option<&Arc<str>> {
         self.vms.instance_of(pod)?.guest_mac.as_ref()
     }
 
@@ -52,7 +52,7 @@ impl World {
     }
 
     /// Follows the creation or deletion of an IP object.
-    pub(super) fn note_vm_record(&mut self, ip: &Ip) {
+    pub(in crate::world) fn note_vm_record(&mut self, ip: &Ip) {
         if &*ip.spec.pod_type == MACHINE {
             self.project_vm_interfaces(&(ip.spec.namespace.clone(), ip.spec.pod_name.clone()));
         }

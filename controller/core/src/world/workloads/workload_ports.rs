@@ -20,7 +20,7 @@ pub(super) struct WorkloadPorts {
 /// A port's state within its workload.
 #[derive(Clone, Copy)]
 pub(super) struct PortState {
-    pub(super) allocated: bool,
+    pub(in crate::world) allocated: bool,
     pub(super) idle: bool,
     pub(super) busy: bool,
 }
@@ -32,7 +32,7 @@ impl WorkloadPorts {
     }
 
     /// Whether this port is among the first idle ones that fit in a limit of `may` addresses.
-    pub(super) fn has_room(&self, port: &Arc<str>, may: usize) -> bool {
+    pub(in crate::world) fn has_room(&self, port: &Arc<str>, may: usize) -> bool {
         let left = may.saturating_sub(self.busy.len() - usize::from(self.busy.contains(port)));
         let others = self.idle.len() - usize::from(self.idle.contains(port));
         // Usually all of them fit.
@@ -61,7 +61,7 @@ pub(super) struct WorkloadPortIndex(BTreeMap<WorkloadKey, BTreeMap<Arc<str>, Wor
 
 impl WorkloadPortIndex {
     /// Of a workload on the network of a provider.
-    pub(super) fn of(&self, workload: &WorkloadKey, provider: &str) -> Option<&WorkloadPorts> {
+    pub(in crate::world) fn of(&self, workload: &WorkloadKey, provider: &str) -> Option<&WorkloadPorts> {
         self.0.get(workload)?.get(provider)
     }
 
@@ -71,7 +71,7 @@ impl WorkloadPortIndex {
     }
 
     /// Updates a port, and returns whether the members or the idle ports grew.
-    pub(super) fn put(
+    pub(in crate::world) fn put(
         &mut self,
         (workload, provider): (&WorkloadKey, &Arc<str>),
         port: &Arc<str>,

@@ -12,10 +12,10 @@ use super::super::envelope::{Line, VersionOnly, escape};
 use super::super::{WINDOW, WINDOW_GRACE};
 use super::{Closed, HEAD_TIMEOUT, LINE_LIMIT, Stop, Watch, key};
 use crate::kube::client::ApiError;
-use controller_core::model::facts::ObjectRef;
+use controller_core::model::compiled::ObjectRef;
 use controller_core::model::io::Input;
-use controller_core::model::objects::fingerprint;
-use controller_core::model::update::{Decoded, Update};
+use controller_core::model::watched::Object;
+use controller_core::model::watched::fingerprint;
 
 impl Watch {
     /// Watches for one window.
@@ -156,7 +156,7 @@ impl Watch {
         }
     }
 
-    async fn apply(&mut self, mut object: Decoded) -> Result<(), Closed> {
+    async fn apply(&mut self, mut object: Object) -> Result<(), Closed> {
         if let Some(old) = self.objects.get(&key(&object)) {
             object.share_with(old);
         }
@@ -170,7 +170,7 @@ impl Watch {
             self.checksum = self.checksum.wrapping_sub(old);
         }
         self.checksum = self.checksum.wrapping_add(new);
-        self.send(Update::Applied(object)).await
+        self.send(Input::Applied(object)).await
     }
 
     async fn delete(&mut self, namespace: Arc<str>, name: Arc<str>) -> Result<(), Closed> {

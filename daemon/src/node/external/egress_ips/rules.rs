@@ -10,10 +10,11 @@ use std::net::IpAddr;
 use crds::egress::HOP_MAC_PREFIX;
 
 use crate::host::netlink::Mac;
+use crate::host::nft::Table;
 use crate::ovs::OVN0;
 
-pub(super) const TABLE: &str = "weir-egress";
-pub(super) const HOP_TABLE: &str = "weir-egress-hops";
+pub(crate) const TABLE: Table = Table::inet("weir-egress");
+pub(crate) const HOP_TABLE: Table = Table { family: "netdev", name: "weir-egress-hops" };
 
 /// OVN allocates its zones from 1 upward.
 pub(in crate::node) const FIRST_ZONE: u16 = 0xc000;
@@ -27,12 +28,11 @@ fn to_any_hop() -> String {
 
 /// Makes the kernel accept the packets for next hops. Without this table, it drops them as another host's.
 pub(super) fn hop_script() -> String {
-    format!(
-        "table netdev {HOP_TABLE}\ndelete table netdev {HOP_TABLE}\ntable netdev {HOP_TABLE} {{\n\
-         chain ingress {{\ntype filter hook ingress device {OVN0} priority filter\n\
-         {} meta pkttype set host\n}}\n}}\n",
+    HOP_TABLE.script(&format!(
+        "chain ingress {{\ntype filter hook ingress device {OVN0} priority filter\n\
+         {} meta pkttype set host\n}}\n",
         to_any_hop()
-    )
+    ))
 }
 
 /// Translates those packets, ahead of any masquerading, and drops the ones that would leave with another source.
@@ -53,16 +53,15 @@ pub(super) fn script(addresses: &Addresses) -> String {
 
     let entering = format!("iifname {OVN0} {}", to_any_hop());
     let leaving = format!("ct original zone >= {FIRST_ZONE} ct direction original oifname != {OVN0}");
-    format!(
-        "table inet {TABLE}\ndelete table inet {TABLE}\ntable inet {TABLE} {{\n\
-         chain classify {{\n{classify}drop\n}}\n\
+    TABLE.script(&format!(
+        "chain classify {{\n{classify}drop\n}}\n\
          chain translate {{\n{translate}}}\n\
          chain verify {{\n{verify}drop\n}}\n\
          chain prerouting {{\ntype filter hook prerouting priority -310\n{entering} goto classify\n}}\n\
          chain forward {{\ntype filter hook forward priority filter\n{entering} ct state invalid,untracked drop\n}}\n\
          chain nat-postrouting {{\ntype nat hook postrouting priority 90\n{leaving} goto translate\n}}\n\
-         chain postrouting {{\ntype filter hook postrouting priority 110\n{leaving} goto verify\n}}\n}}\n"
-    )
+         chain postrouting {{\ntype filter hook postrouting priority 110\n{leaving} goto verify\n}}\n"
+    ))
 }
 
 /// A zone for each address of one family. It follows from the address's last bits, so it survives a restart.

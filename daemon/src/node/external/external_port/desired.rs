@@ -19,25 +19,25 @@ pub const OVNEXT: &str = "ovnext";
 
 /// The desired external port.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DesiredPort {
+pub(crate) struct DesiredPort {
     /// Logical port: the node's name.
-    pub port_name: String,
+    pub(crate) port_name: String,
     /// UID of the OvnEip.
-    pub uid: String,
+    pub(crate) uid: String,
     /// The OvnEip is already marked ready.
-    pub told: bool,
+    pub(crate) told: bool,
     /// MAC.
-    pub mac: Mac,
+    pub(crate) mac: Mac,
     /// Addresses with the prefix lengths of the external subnet.
-    pub addresses: Vec<IpNet>,
+    pub(crate) addresses: Vec<IpNet>,
     /// Routers of the external network.
-    pub gateways: Vec<IpAddr>,
+    pub(crate) gateways: Vec<IpAddr>,
     /// The gateways must answer; `disableGatewayCheck` is not set on the Subnet.
-    pub asked: bool,
+    pub(crate) asked: bool,
     /// MTU; absent leaves the kernel's default.
-    pub mtu: Option<u32>,
+    pub(crate) mtu: Option<u32>,
     /// IPs of the router ports that may open BFD sessions.
-    pub peers: BTreeSet<IpAddr>,
+    pub(crate) peers: BTreeSet<IpAddr>,
 }
 
 impl DesiredPort {
@@ -45,7 +45,7 @@ impl DesiredPort {
     ///
     /// # Errors
     /// What is missing or wrong, with the remedy.
-    pub fn read(
+    pub(crate) fn read(
         node: &str,
         eips: &BTreeMap<std::sync::Arc<str>, std::sync::Arc<OvnEipView>>,
         subnet: impl Fn(&str) -> Option<std::sync::Arc<SubnetView>>,
@@ -104,18 +104,18 @@ impl DesiredPort {
     }
 
     /// The gateways to probe.
-    pub fn asked_gateways(&self) -> &[IpAddr] {
+    pub(crate) fn asked_gateways(&self) -> &[IpAddr] {
         if self.asked { &self.gateways } else { &[] }
     }
 
     /// The BFD peers in families whose gateways answer.
-    pub fn served(&self, silent: &BTreeSet<IpAddr>) -> BTreeSet<IpAddr> {
+    pub(crate) fn served(&self, silent: &BTreeSet<IpAddr>) -> BTreeSet<IpAddr> {
         let dead = |peer: &&IpAddr| silent.iter().any(|gateway| gateway.is_ipv4() == peer.is_ipv4());
         self.peers.iter().filter(|peer| !dead(peer)).copied().collect()
     }
 
     /// The OVS port. Like `ovn0` it has no `vendor`, so that garbage collectors skip it.
-    pub fn port(&self) -> PortSpec {
+    pub(crate) fn port(&self) -> PortSpec {
         let ips: Vec<String> = self.addresses.iter().map(|net| net.addr().to_string()).collect();
         PortSpec {
             bridge: BR_INT.to_owned(),

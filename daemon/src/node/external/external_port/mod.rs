@@ -14,12 +14,11 @@
 mod desired;
 mod gateway_probe;
 mod netns;
-pub mod packet;
-pub mod responder;
+pub(crate) mod packet;
+pub(crate) mod responder;
 mod run;
-pub mod session;
+pub(crate) mod session;
 
-pub use desired::{DesiredPort, OVNEXT, OVNEXT0};
+pub use desired::{OVNEXT, OVNEXT0};
 pub use netns::NetnsDir;
-pub use responder::Responder;
 pub use run::ExternalPort;

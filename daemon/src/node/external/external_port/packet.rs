@@ -1,11 +1,11 @@
 //! BFD control packets (RFC 5880 §4.1), without authentication.
 
 /// Bytes of a packet.
-pub const LENGTH: usize = 24;
+pub(crate) const LENGTH: usize = 24;
 
 /// State of a session, or of its other end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum State {
+pub(crate) enum State {
     /// Administratively down.
     AdminDown,
     /// No session.
@@ -38,38 +38,38 @@ impl State {
 }
 
 /// Why a session went down (RFC 5880 §4.1).
-pub mod diagnostic {
+pub(crate) mod diagnostic {
     /// No diagnostic.
-    pub const NONE: u8 = 0;
+    pub(crate) const NONE: u8 = 0;
     /// The detection time expired.
-    pub const EXPIRED: u8 = 1;
+    pub(crate) const EXPIRED: u8 = 1;
     /// The peer signalled that the session is down.
-    pub const NEIGHBOUR_DOWN: u8 = 3;
+    pub(crate) const NEIGHBOUR_DOWN: u8 = 3;
     /// Administratively down.
-    pub const ADMIN_DOWN: u8 = 7;
+    pub(crate) const ADMIN_DOWN: u8 = 7;
 }
 
 /// A control packet. Intervals are in microseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Packet {
+pub(crate) struct Packet {
     /// Why the session of the sender is not up.
-    pub diagnostic: u8,
+    pub(crate) diagnostic: u8,
     /// The sender's state.
     pub state: State,
     /// The Poll bit.
-    pub poll: bool,
+    pub(crate) poll: bool,
     /// The Final bit.
     pub last: bool,
     /// The detection time multiplier.
-    pub detect_mult: u8,
+    pub(crate) detect_mult: u8,
     /// My Discriminator.
-    pub mine: u32,
+    pub(crate) mine: u32,
     /// Your Discriminator; 0 if unknown.
-    pub yours: u32,
+    pub(crate) yours: u32,
     /// The sender's desired transmit interval.
-    pub desired_min_tx: u32,
+    pub(crate) desired_min_tx: u32,
     /// The sender's minimum receive interval; 0 means it wants no packets.
-    pub required_min_rx: u32,
+    pub(crate) required_min_rx: u32,
 }
 
 const POLL: u8 = 0x20;
@@ -79,7 +79,7 @@ const MULTIPOINT: u8 = 0x01;
 
 impl Packet {
     /// Parses a packet, applying the session-independent checks of RFC 5880, section 6.8.6.
-    pub fn parse(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
         let head: &[u8; LENGTH] = bytes.first_chunk()?;
         let [first, second, detect_mult, length, rest @ ..] = head;
         let flags = *second;
@@ -106,7 +106,7 @@ impl Packet {
     }
 
     /// As bytes.
-    pub fn bytes(&self) -> [u8; LENGTH] {
+    pub(crate) fn bytes(&self) -> [u8; LENGTH] {
         let mut flags = self.state.code() << 6;
         if self.poll {
             flags |= POLL;

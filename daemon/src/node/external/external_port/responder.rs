@@ -25,9 +25,8 @@ const HOPS: u32 = 255;
 
 /// Answers BFD until dropped. Unless [`Responder::stop`] is called, peers notice only by timeout.
 #[derive(Debug)]
-pub struct Responder {
+pub(crate) struct Responder {
     peers: watch::Sender<BTreeSet<IpAddr>>,
-    states: watch::Receiver<BTreeMap<IpAddr, State>>,
     stop: CancellationToken,
     task: JoinHandle<()>,
     namespace: Namespace,
@@ -44,7 +43,7 @@ impl Responder {
     ///
     /// # Errors
     /// If it cannot be entered or a port not be had.
-    pub async fn start(namespace: &Namespace) -> io::Result<Self> {
+    pub(crate) async fn start(namespace: &Namespace) -> io::Result<Self> {
         let runtime = tokio::runtime::Handle::current();
         let links = namespace
             .run_async(move || {
@@ -55,21 +54,20 @@ impl Responder {
             })
             .await??;
         let (peers, allowed) = watch::channel(BTreeSet::new());
-        let (reported, states) = watch::channel(BTreeMap::new());
         let stop = CancellationToken::new();
         let work = Work {
             links,
             allowed,
-            reported,
+            reported: BTreeMap::new(),
             stop: stop.clone(),
             began: Instant::now(),
             sessions: BTreeMap::new(),
         };
-        Ok(Self { peers, states, stop, task: tokio::spawn(work.run()), namespace: namespace.clone() })
+        Ok(Self { peers, stop, task: tokio::spawn(work.run()), namespace: namespace.clone() })
     }
 
     /// Sets the allowed peers and closes other sessions.
-    pub fn allow(&self, peers: BTreeSet<IpAddr>) {
+    pub(crate) fn allow(&self, peers: BTreeSet<IpAddr>) {
         self.peers.send_if_modified(|old| {
             let changed = *old != peers;
             *old = peers;
@@ -77,18 +75,13 @@ impl Responder {
         });
     }
 
-    /// Its sessions.
-    pub fn states(&self) -> watch::Receiver<BTreeMap<IpAddr, State>> {
-        self.states.clone()
-    }
-
     /// Whether it is still running in this namespace.
-    pub fn serves(&self, namespace: &Namespace) -> bool {
+    pub(crate) fn serves(&self, namespace: &Namespace) -> bool {
         self.namespace == *namespace && !self.task.is_finished()
     }
 
     /// Stops it and sends AdminDown to the peers.
-    pub async fn stop(mut self) {
+    pub(crate) async fn stop(mut self) {
         self.stop.cancel();
         // A panic has already been logged.
         let _ = (&mut self.task).await;
@@ -161,7 +154,8 @@ fn receive_once(socket: &UdpSocket) -> io::Result<Option<(IpAddr, Packet)>> {
 struct Work {
     links: [Option<Link>; 2],
     allowed: watch::Receiver<BTreeSet<IpAddr>>,
-    reported: watch::Sender<BTreeMap<IpAddr, State>>,
+    /// The states that were last logged.
+    reported: BTreeMap<IpAddr, State>,
     stop: CancellationToken,
     began: Instant,
     sessions: BTreeMap<IpAddr, Session>,
@@ -230,19 +224,13 @@ impl Work {
         self.dismiss(true).await;
     }
 
-    fn report(&self) {
+    fn report(&mut self) {
         let states: BTreeMap<IpAddr, State> =
             self.sessions.iter().map(|(peer, session)| (*peer, session.state())).collect();
-        self.reported.send_if_modified(|old| {
-            let changed = *old != states;
-            if changed {
-                for (peer, state) in states.iter().filter(|(peer, state)| old.get(*peer) != Some(*state)) {
-                    tracing::info!(%peer, ?state, "BFD session");
-                }
-                *old = states;
-            }
-            changed
-        });
+        for (peer, state) in states.iter().filter(|(peer, state)| self.reported.get(*peer) != Some(*state)) {
+            tracing::info!(%peer, ?state, "BFD session");
+        }
+        self.reported = states;
     }
 
     async fn receive_packet(&mut self, peer: IpAddr, packet: &Packet) {

@@ -98,11 +98,6 @@ impl ExternalPort {
         Self { context, place, responder: None, watch: None, monitor: None, last_error: None }
     }
 
-    /// The state of the BFD session with each peer.
-    pub fn sessions(&self) -> BTreeMap<IpAddr, super::packet::State> {
-        self.responder.as_ref().map(|responder| responder.states().borrow().clone()).unwrap_or_default()
-    }
-
     /// Runs until cancelled, then closes the BFD sessions.
     pub async fn run(mut self, changes: broadcast::Receiver<Change>, cancel: CancellationToken) {
         let cluster = self.context.cluster.clone();

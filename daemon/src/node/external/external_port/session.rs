@@ -6,13 +6,13 @@ use super::packet::{Packet, State, diagnostic};
 
 /// The advertised intervals, in microseconds, and multiplier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Timers {
+pub(crate) struct Timers {
     /// The desired transmit interval.
-    pub desired_min_tx: u32,
+    pub(crate) desired_min_tx: u32,
     /// The minimum receive interval.
-    pub required_min_rx: u32,
+    pub(crate) required_min_rx: u32,
     /// Detection multiplier.
-    pub detect_mult: u8,
+    pub(crate) detect_mult: u8,
 }
 
 impl Default for Timers {
@@ -23,11 +23,11 @@ impl Default for Timers {
 }
 
 /// The minimum transmit interval while a session is not up, in microseconds (RFC 5880, section 6.8.3).
-pub const SLOW: u32 = 1_000_000;
+pub(crate) const SLOW: u32 = 1_000_000;
 
 /// A session. Times are microseconds on any monotonic clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Session {
+pub(crate) struct Session {
     timers: Timers,
     mine: u32,
     yours: u32,
@@ -49,7 +49,7 @@ pub struct Session {
 
 impl Session {
     /// A new session with the non-zero discriminator `mine`.
-    pub fn new(mine: u32, timers: Timers) -> Self {
+    pub(crate) fn new(mine: u32, timers: Timers) -> Self {
         Self {
             timers,
             mine,
@@ -67,12 +67,12 @@ impl Session {
     }
 
     /// Its state.
-    pub fn state(&self) -> State {
+    pub(crate) fn state(&self) -> State {
         self.state
     }
 
     /// Its local discriminator.
-    pub fn discriminator(&self) -> u32 {
+    pub(crate) fn discriminator(&self) -> u32 {
         self.mine
     }
 
@@ -124,7 +124,7 @@ impl Session {
     }
 
     /// Handles a packet and returns the reply to a poll.
-    pub fn receive(&mut self, packet: &Packet, now: u64) -> Option<Packet> {
+    pub(crate) fn receive(&mut self, packet: &Packet, now: u64) -> Option<Packet> {
         // If an earlier daemon's last packet reaches OVN after the timeout, OVN keeps that discriminator forever.
         let starts_over = (self.state, packet.state) == (State::Down, State::Down);
         if packet.yours != 0 && packet.yours != self.mine && !starts_over {
@@ -161,7 +161,7 @@ impl Session {
 
     /// Runs the timers and returns a packet if one is due. `jitter` (0 to 255) shortens the interval by up to a
     /// quarter (RFC 5880, section 6.8.7).
-    pub fn tick(&mut self, now: u64, jitter: u8) -> Option<Packet> {
+    pub(crate) fn tick(&mut self, now: u64, jitter: u8) -> Option<Packet> {
         if self.expires_at().is_some_and(|at| at <= now) {
             if matches!(self.state, State::Init | State::Up) {
                 self.enter(State::Down, diagnostic::EXPIRED);
@@ -184,12 +184,12 @@ impl Session {
     }
 
     /// When [`Session::tick`] has something to do next.
-    pub fn wake_at(&self) -> Option<u64> {
+    pub(crate) fn wake_at(&self) -> Option<u64> {
         self.next.into_iter().chain(self.expires_at()).min()
     }
 
     /// Closes the session and returns the AdminDown packet, which spares the peer the detection time.
-    pub fn close(&mut self) -> Option<Packet> {
+    pub(crate) fn close(&mut self) -> Option<Packet> {
         let known = self.yours != 0;
         self.enter(State::AdminDown, diagnostic::ADMIN_DOWN);
         known.then(|| self.packet())

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::gateway::prefixes;
 use crate::host::netlink::{Change, Link, Netlink, Result};
 use crate::kube::SubnetView;
 use crate::kube::load_balancers::Layer2Address;
+use crate::routing::prefixes;
 
 #[derive(Default)]
 pub(super) struct Links {

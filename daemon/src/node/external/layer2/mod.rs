@@ -36,7 +36,7 @@ use crate::host::netlink::Change;
 use crate::kube::load_balancers::{self, Layer2Address};
 use crate::kube::{Reflector, Subscriptions};
 use crate::node::context::NodeContext;
-use crate::node::daemons::Daemons;
+use crate::node::ovn::daemons::Daemons;
 
 /// The pause before a failed step is repeated, and the time limit of an API request.
 const RETRY: Duration = Duration::from_secs(2);

@@ -19,7 +19,7 @@ use crate::base::flags::Flags;
 use crate::kube::Reflector;
 use crate::kube::load_balancers::Layer2Address;
 use crate::node::context::NodeContext;
-use crate::node::daemons::{Alive, Daemons};
+use crate::node::ovn::daemons::{Alive, Daemons};
 
 /// The interval of probes, and the time limit of their connection and of their reply.
 const ROUND: Duration = Duration::from_millis(300);

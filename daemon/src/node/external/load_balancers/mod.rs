@@ -4,63 +4,49 @@
 //! with BGP the router would send them back. Any other node leads its pods to a Service with
 //! `externalTrafficPolicy: Local`, since kube-proxy does that only for pods in its `clusterCIDR`.
 //!
-//! Announcing nodes answer pings for the address, and refuse ports that no Service has. The rules are in the nftables
-//! table `inet weir-load-balancers`.
+//! The rules are in the nftables table `inet weir-load-balancers`.
 
 mod rules;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::sleep;
-
-use self::rules::{Rules, TABLE};
-use super::context::NodeContext;
-use crate::host::firewall::Result;
+use self::rules::Rules;
+pub(crate) use self::rules::TABLE;
 use crate::host::netlink::Netfilter;
-use crate::host::nft::{self, KeptTable};
+use crate::host::nft::{KeptTable, Wanted};
 use crate::kube::load_balancers::Layer2Address;
 use crate::kube::services::ProxyWatches;
 use crate::kube::{Reflector, Subscriptions};
+use crate::node::context::NodeContext;
+use crate::node::tables::{Driver, Report, Upkeep};
 
-/// How often the table is restored if it differs.
-const CHECK: Duration = Duration::from_secs(30);
-/// Changes gather for this long.
-const GATHER: Duration = Duration::from_millis(500);
-
-/// Deletes the table, and returns whether it existed.
-pub(crate) async fn remove() -> Result<bool> {
-    nft::delete_table(TABLE).await
-}
+const UPKEEP: Upkeep = Upkeep {
+    check: Duration::from_secs(30),
+    gather: Duration::from_millis(500),
+    obeys_pause: true,
+    report: Report::Event("ServiceProxyFailed"),
+    failure: "failed to write the rules for LoadBalancer addresses",
+};
 
 pub(crate) async fn run(context: NodeContext, vips: Arc<Reflector<Layer2Address>>, proxy: Arc<ProxyWatches>) {
     let nodes = &context.cluster.nodes;
-    let mut changes =
+    let changes =
         Subscriptions::default().and(vips.subscribe()).and(proxy.services.subscribe()).and(nodes.subscribe());
-    let mut table = KeptTable::default();
+    let mut driver = Driver::start(&context, UPKEEP, changes).await;
+    let mut table = KeptTable::new(TABLE);
     let mut written: Option<Rules> = None;
-    let mut is_check_due = false;
+    let mut is_check = false;
 
     loop {
-        super::pause::wait().await;
-        changes.mark_unchanged();
-
-        let wanted = read(&context, &vips, &proxy);
-        if let Some(wanted) = wanted.filter(|wanted| is_check_due || written.as_ref() != Some(wanted)) {
-            match write(&mut table, written.take(), &wanted).await {
-                Ok(()) => written = Some(wanted),
-                Err(error) => context.warn(
-                    "ServiceProxyFailed",
-                    format!("failed to write the rules for LoadBalancer addresses: {error}"),
-                ),
-            }
-        }
-
-        is_check_due = tokio::select! {
-            _ = changes.changed() => false,
-            () = sleep(CHECK), if !written.as_ref().is_some_and(Rules::is_empty) => true,
+        // Most changes leave the rules as they are, and comparing the table may start a process.
+        let wanted =
+            read(&context, &vips, &proxy).filter(|wanted| is_check || written.as_ref() != Some(wanted));
+        let outcome = match wanted {
+            Some(wanted) => write(&mut table, written.take(), &wanted).await.map(|()| written = Some(wanted)),
+            None => Ok(()),
         };
-        sleep(GATHER).await;
+        is_check = driver.next(outcome.map(|()| !written.as_ref().is_some_and(Rules::is_empty))).await;
     }
 }
 
@@ -79,11 +65,7 @@ fn read(context: &NodeContext, vips: &Reflector<Layer2Address>, proxy: &ProxyWat
 }
 
 async fn write(table: &mut KeptTable, before: Option<Rules>, rules: &Rules) -> anyhow::Result<()> {
-    if rules.is_empty() {
-        remove().await?;
-    } else {
-        table.ensure(TABLE, &rules.script()).await?;
-    }
+    table.keep(if rules.is_empty() { Wanted::Absent } else { Wanted::Present(rules.script()) }).await?;
 
     // A UDP flow would stay with its node for as long as the client sends.
     let moved = before.map(|before| before.udp_detours_without(rules)).unwrap_or_default();

@@ -7,12 +7,13 @@ use std::sync::Arc;
 use ipnet::IpNet;
 
 use crate::host::netlink::Flow;
+use crate::host::nft::Table;
 use crate::kube::NodeView;
 use crate::kube::load_balancers::Announced;
 use crate::kube::services::{Protocol, ProxiedService};
 use crate::ovs::OVN0;
 
-pub(super) const TABLE: &str = "weir-load-balancers";
+pub(crate) const TABLE: Table = Table::inet("weir-load-balancers");
 /// kube-proxy's mark for packets to masquerade, which the gateway's rules know too.
 const MASQUERADE: &str = "0x4000";
 
@@ -118,15 +119,15 @@ impl Rules {
         let jumps = self.jumps_to_detours();
 
         // A packet that is not new may belong to a connection that a reset would end.
-        format!(
-            "table inet {TABLE}\ndelete table inet {TABLE}\ntable inet {TABLE} {{\n{sets}\
+        TABLE.script(&format!(
+            "{sets}\
              chain from-pods {{\n{detours}}}\n\
              chain refuse {{\nct state != new drop\nmeta l4proto tcp reject with tcp reset\nreject\n}}\n\
              chain nat-prerouting {{\ntype nat hook prerouting priority -90\n{pings}{jumps}}}\n\
              chain nat-output {{\ntype nat hook output priority -90\n{pings}}}\n\
              chain forward {{\ntype filter hook forward priority 10\n{refusals}}}\n\
-             chain output {{\ntype filter hook output priority 10\n{refusals}}}\n}}\n"
-        )
+             chain output {{\ntype filter hook output priority 10\n{refusals}}}\n"
+        ))
     }
 
     /// Connections to other addresses skip the list of detours.

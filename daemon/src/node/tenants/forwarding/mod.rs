@@ -9,59 +9,37 @@ use std::time::Duration;
 
 use crds::routed::is_segment;
 use ipnet::IpNet;
-use tokio::time::sleep;
 
-use self::rules::{Filter, Guard, Guarded, TABLE};
-use super::context::NodeContext;
+pub(crate) use self::rules::TABLE;
+use self::rules::{Filter, Guard, Guarded};
 use crate::base::flags::Flags;
-use crate::gateway::{is_here, prefixes, underlay};
-use crate::host::firewall::Result;
-use crate::host::nft::{self, KeptTable};
+use crate::host::nft::Wanted;
 use crate::kube::routed::Segment;
 use crate::kube::{Cluster, Reflector, SubnetView, Subscriptions};
+use crate::node::context::NodeContext;
+use crate::node::tables::{self, Report, Upkeep};
+use crate::routing::{is_here, prefixes, underlay};
 
-/// How often the table is restored if it differs.
-const CHECK: Duration = Duration::from_secs(10);
-
-/// Deletes the table, and returns whether it existed.
-pub(crate) async fn remove() -> Result<bool> {
-    nft::delete_table(TABLE).await
-}
+const UPKEEP: Upkeep = Upkeep {
+    check: Duration::from_secs(10),
+    gather: Duration::ZERO,
+    obeys_pause: true,
+    report: Report::Event(super::routed::FAILED),
+    failure: "failed to filter what the node forwards to routed tenants and private subnets",
+};
 
 pub(crate) async fn run(context: NodeContext, segments: Arc<Reflector<Segment>>, flags: Arc<Flags>) {
     let cluster = &context.cluster;
-    let mut changes = Subscriptions::default()
+    let changes = Subscriptions::default()
         .and(segments.subscribe())
         .and(cluster.subnets.subscribe())
         .and(cluster.nodes.subscribe());
-    let mut table = KeptTable::default();
-    let mut may_exist = true;
-    loop {
-        super::pause::wait().await;
-        changes.mark_unchanged();
-
-        let outcome = match filter(cluster, &segments, &flags) {
-            Some(filter) if !filter.guarded.is_empty() => {
-                may_exist = true;
-                table.ensure(TABLE, &filter.script()).await
-            }
-            Some(_) if may_exist => remove().await.inspect(|_| may_exist = false).map_err(Into::into),
-            _ => Ok(false),
-        };
-        if let Err(error) = outcome {
-            context.warn(
-                super::routed::FAILED,
-                format!(
-                    "failed to filter what the node forwards to routed tenants and private subnets: {error}"
-                ),
-            );
-        }
-
-        tokio::select! {
-            _ = changes.changed() => {}
-            () = sleep(CHECK), if may_exist => {}
-        }
-    }
+    let wanted = || match filter(cluster, &segments, &flags) {
+        None => Wanted::Unknown,
+        Some(filter) if filter.guarded.is_empty() => Wanted::Absent,
+        Some(filter) => Wanted::Present(filter.script()),
+    };
+    tables::keep(&context, TABLE, UPKEEP, changes, wanted).await;
 }
 
 fn parse(texts: &[String]) -> Vec<IpNet> {

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use ipnet::IpNet;
 
-use crate::node::egress_ips::FIRST_ZONE;
+use crate::host::nft::Table;
+use crate::node::external::egress_ips::FIRST_ZONE;
 
-pub(super) const TABLE: &str = "weir-routed";
+pub(crate) const TABLE: Table = Table::inet("weir-routed");
 
 /// Who may reach a CIDR through the node.
 #[derive(Clone)]
@@ -105,9 +106,7 @@ impl Filter {
         }
 
         let sets = self.sets();
-        format!(
-            "table inet {TABLE}\ndelete table inet {TABLE}\ntable inet {TABLE} {{\n{sets}{chains}{HOOKS}}}\n"
-        )
+        TABLE.script(&format!("{sets}{chains}{HOOKS}"))
     }
 
     fn sets(&self) -> String {
@@ -174,7 +173,7 @@ mod tests {
     use crate::host::sys::Namespace;
 
     fn nets(text: &str) -> Vec<IpNet> {
-        crate::gateway::prefixes(text)
+        crate::routing::prefixes(text)
     }
 
     /// Whether a datagram passes the output hook. One from a foreign source looks like what IPVS sends on.

@@ -7,9 +7,9 @@ mod rejections;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::context::NodeContext;
 use crate::kube::Reflector;
 use crate::kube::routed::{self, Segment};
+use crate::node::context::NodeContext;
 
 /// The reason of the node's events.
 pub(super) const FAILED: &str = "TenantIsolationFailed";

@@ -7,11 +7,11 @@ use anyhow::Result;
 use crds::ipsec::ClusterState;
 
 use super::tunnels;
-use crate::host::nft;
+use crate::host::nft::{KeptTable, Table};
 use crate::ovs::{Ovs, View, plan};
 
-const RULES: &str = include_str!("../../../../deploy/scripts/ipsec/guard.nft");
-const TABLE: &str = "weir-ipsec";
+const RULES: &str = include_str!("../../../../../deploy/scripts/ipsec/guard.nft");
+pub(crate) const TABLE: Table = Table::inet("weir-ipsec");
 /// The key in `Open_vSwitch:external_ids`.
 pub(crate) const RECORD: &str = "weir-ipsec";
 
@@ -20,35 +20,30 @@ pub(super) fn is_recorded(view: &View) -> bool {
 }
 
 /// The UDP port to guard, if any. `synced` says whether `cluster` is known yet.
-pub(super) fn wanted(cluster: Option<&ClusterState>, synced: bool, view: &View) -> Option<&'static str> {
+pub(super) fn wanted(cluster: Option<&ClusterState>, synced: bool, view: &View) -> Option<u16> {
     let encrypted = || !tunnels::peers(view).is_empty();
     let guarded = match cluster {
         Some(cluster) => cluster.is_on() || encrypted(),
         // IPsec is being turned off, which OVN does last.
         None => is_recorded(view) && (!synced || encrypted()),
     };
-    guarded.then(|| if view.root_external_id("ovn-encap-type") == Some("vxlan") { "4789" } else { "6081" })
+    guarded.then(|| view.tunnel_port())
 }
 
 /// Installs or removes the rules, and their record.
-pub(super) async fn ensure(ovs: &Ovs, table: &mut nft::KeptTable, port: Option<&str>) -> Result<()> {
-    let Some(port) = port else {
+pub(super) async fn ensure(ovs: &Ovs, table: &mut KeptTable, port: Option<u16>) -> Result<()> {
+    let Some(port) = port.map(|port| port.to_string()) else {
         if is_recorded(&ovs.view()) {
-            remove().await?;
+            TABLE.remove().await?;
             ovs.apply(|view| plan::delete_root_external_ids(view, &[RECORD])).await?;
             tracing::info!("unencrypted tunnel packets pass again");
         }
         return Ok(());
     };
-    if table.ensure(TABLE, &RULES.replace("$port", port)).await? {
+    if table.ensure(&RULES.replace("$port", &port)).await? {
         tracing::info!(port, "dropping unencrypted tunnel packets");
     }
-    let record = [(RECORD.to_owned(), port.to_owned())].into();
+    let record = [(RECORD.to_owned(), port)].into();
     ovs.apply(|view| plan::set_root_external_ids(view, &record)).await?;
     Ok(())
-}
-
-/// Deletes the rules, and returns whether there were any.
-pub(crate) async fn remove() -> Result<bool> {
-    Ok(nft::delete_table(TABLE).await?)
 }

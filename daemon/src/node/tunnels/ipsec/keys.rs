@@ -11,13 +11,13 @@ use anyhow::{Context, Result, bail};
 use kube::Client;
 use ovsdb::{Atom, AtomMap, Operation};
 use rcgen::KeyPair;
-use secure::Certificate;
+use runtime::serve::Certificate;
 use tokio::time::Instant;
 
 use super::tunnels::stroke;
 use crate::host::firewall::Tools;
 use crate::host::install::replace;
-use crate::node::certificate::{Order, request};
+use crate::node::ovn::certificate::{Order, request};
 use crate::ovs::{Ovs, PlanError, View};
 
 /// The monitor's keys in `Open_vSwitch:other_config`, and the extensions of their files.

@@ -14,17 +14,17 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use crds::ipsec::{ClusterState, NodeState};
 use kube::Client;
-use secure::Certificate;
+use runtime::serve::Certificate;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::keys::Keys;
 use self::tunnels::Tunnels;
-use super::context::NodeContext;
-use super::daemons::ovn_folder;
 use crate::base::flags::Flags;
 use crate::kube::ipsec::IpsecView;
 use crate::kube::{Reflector, Snapshot, annotate_node};
+use crate::node::context::NodeContext;
+use crate::node::ovn::daemons::ovn_folder;
 use crate::ovs::Ovs;
 
 /// The pause between passes while something is missing, and otherwise.
@@ -97,7 +97,7 @@ impl Ipsec {
     async fn keep_guard(&self) {
         let (mut published, mut views) = (self.published.subscribe(), self.context.ovs.subscribe());
         let mut last_error = None;
-        let mut table = crate::host::nft::KeptTable::default();
+        let mut table = crate::host::nft::KeptTable::new(guard::TABLE);
         loop {
             let snapshot = published.borrow_and_update().clone();
             let wanted_with = |view: &_| guard::wanted(self.state(&snapshot), snapshot.synced, view);
@@ -170,7 +170,7 @@ impl Ipsec {
         report.tunnels = peers.len();
         let trusted = Certificate::all(&cluster.cacert);
         ensure!(!trusted.is_empty(), "ovn-central has not published a CA; see its log");
-        let chassis = super::certificate::chassis(&self.context);
+        let chassis = crate::node::ovn::certificate::chassis(&self.context);
         let chassis = chassis.ok_or_else(|| anyhow::anyhow!("the node has not announced its chassis yet"))?;
 
         // A stopped IKE daemon reads the CAs when it starts, which it does once there is a certificate.

@@ -91,7 +91,7 @@ impl Plugger {
         // The switch maps the pod's memory and parses its queues.
         self.refuse_restricted(request, "vhost-user ports").await?;
         let view = self.ovs.view();
-        let folders = self.vhost.as_ref().filter(|_| view.has_dpdk()).ok_or_else(|| {
+        let folders = view.has_dpdk().then_some(&self.vhost).ok_or_else(|| {
             failed("Open vSwitch on this node runs without DPDK, which vhost-user ports need").code(code::INVALID_CONFIG).remedy(
                 "set the chart value dpdk.enabled, and give the pod the nodeSelector ovn.kubernetes.io/ovs_dp_type=userspace",
             )
@@ -138,7 +138,11 @@ impl Plugger {
 
     /// Unmounts the volumes that no port uses. Failures are logged, and the next call tries again.
     pub(super) async fn remove_vhost_folders(&self) {
-        let Some(folders) = self.vhost.as_ref().filter(|folders| folders.exist()) else { return };
+        let folders = &self.vhost;
+        if !folders.exist() {
+            return;
+        }
+
         let _turn = folders.turn.lock().await;
         let view = self.ovs.view();
         if view.is_connected()

@@ -12,7 +12,6 @@ use crate::rig::{Program, Rig};
 
 /// A cluster to measure.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
-#[non_exhaustive]
 pub enum Shape {
     /// 200 nodes, 10 subnets, 6,000 pods, 600 policies and 2,000 Services
     Cluster,

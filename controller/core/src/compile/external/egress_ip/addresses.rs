@@ -11,12 +11,12 @@ use crds::net::{self, Family};
 use serde_json::json;
 
 use super::Egress;
-use crate::compile::acl::FAMILIES;
-use crate::compile::generated::Generated;
-use crate::compile::report::{self, Outcome, conflict, invalid, pending, problem};
+use crate::compile::build::acl::FAMILIES;
+use crate::compile::build::generated::Generated;
+use crate::compile::build::report::{self, Outcome, conflict, invalid, pending, problem};
+use crate::compile::external::{layer2, steering};
 use crate::compile::service::pools::{self, Pool};
 use crate::compile::view::View;
-use crate::compile::{layer2, steering};
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::projected::{Allocation, AllocationStatus};
 use crate::model::settings::Modes;

@@ -9,9 +9,9 @@ use crds::keys;
 use serde_json::json;
 
 use super::{Egress, VIP_PREFIX, addresses};
-use crate::compile::generated::Generated;
-use crate::compile::report::{self, Outcome, pending};
-use crate::compile::rows;
+use crate::compile::build::generated::Generated;
+use crate::compile::build::report::{self, Outcome, pending};
+use crate::compile::build::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 use crate::model::links::Link;

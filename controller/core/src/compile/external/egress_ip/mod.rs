@@ -1,19 +1,16 @@
 //! An EgressIP.
 //!
-//! Router policies send its pods' traffic to a next hop in the join subnet. The node whose port has that next hop
-//! recognizes the packets by their destination MAC and translates them, so no node needs a list of pods.
-//!
 //! Generated Vips named `weir-egress-NAME-…` hold the addresses, and a next hop in the subnet `join`. Router policies
-//! send the pods' traffic to that next hop, whose MAC is on the chosen node's port. There, the nftables tables `netdev
-//! weir-egress-hops` and `inet weir-egress` translate it, in conntrack zones from 49,152 up. The address is announced
-//! like that of a LoadBalancer.
+//! send the pods' traffic to that next hop, whose MAC is on the chosen node's port. That node recognizes the packets by
+//! their destination MAC, so no node needs a list of pods. Its nftables tables `netdev weir-egress-hops` and `inet
+//! weir-egress` translate them, in conntrack zones from 49,152 up. The address is announced like that of a LoadBalancer.
 
 mod addresses;
-pub(super) mod hop;
+pub(in crate::compile) mod hop;
 mod placement;
-pub(super) mod pods;
+pub(in crate::compile) mod pods;
 mod policies;
-pub(super) mod replies;
+pub(in crate::compile) mod replies;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -22,9 +19,9 @@ use crds::keys;
 use serde_json::json;
 
 use self::addresses::Addresses;
-use super::generated::Generated;
-use super::report::{self, Outcome, invalid};
-use super::rows;
+use crate::compile::build::generated::Generated;
+use crate::compile::build::report::{self, Outcome, invalid};
+use crate::compile::build::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 use crate::model::egress_ip::EgressSettings;
@@ -55,7 +52,7 @@ struct Served {
     hops: Vec<IpAddr>,
 }
 
-pub(super) fn compile(view: &dyn View, object: &EgressIp, facts: &mut Facts) {
+pub(in crate::compile) fn compile(view: &dyn View, object: &EgressIp, facts: &mut Facts) {
     if object.meta.deleting_at.is_some() {
         return;
     }
@@ -95,7 +92,7 @@ pub(super) fn compile(view: &dyn View, object: &EgressIp, facts: &mut Facts) {
 
 /// Repeats the addresses in an annotation, since a backup drops the status.
 fn record(egress: &Egress<'_>, addresses: &Addresses<'_>, facts: &mut Facts) {
-    let object = ObjectRef::cluster(Kind::EGRESS_IP, egress.meta.name.clone());
+    let object = ObjectRef::cluster(Kind::EgressIp, egress.meta.name.clone());
     for message in &addresses.replaced {
         rows::warning(facts, &object, &egress.meta.uid, ADDRESS_REPLACED, message);
     }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::{Egress, hop};
-use crate::compile::layer2;
+use crate::compile::build::report::{Outcome, pending, problem};
+use crate::compile::external::layer2;
 use crate::compile::lookup::cluster;
-use crate::compile::report::{Outcome, pending, problem};
 use crate::compile::service::pools::Pool;
 use crate::model::links;
 use crate::model::strings::digest;

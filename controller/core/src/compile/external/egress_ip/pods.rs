@@ -6,8 +6,9 @@ use crds::egress::set_name;
 
 use super::policies::{ALL, FIRST};
 use super::replies;
+use crate::compile::build::rows;
+use crate::compile::external::steering;
 use crate::compile::view::View;
-use crate::compile::{rows, steering};
 use crate::model::compiled::{Facts, ObjectRef};
 use crate::model::egress_ip::EgressSettings;
 use crate::model::watched::EgressIp;

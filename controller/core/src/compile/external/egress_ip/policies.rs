@@ -6,9 +6,9 @@ use crds::egress::set_name;
 use crds::net::Family;
 
 use super::{Egress, replies};
-use crate::compile::acl::{self, FAMILIES};
-use crate::compile::rows::{self, RULE_OWNER};
-use crate::compile::steering;
+use crate::compile::build::acl::{self, FAMILIES};
+use crate::compile::build::rows::{self, RULE_OWNER};
+use crate::compile::external::steering;
 use crate::model::compiled::{Facts, Table};
 
 /// The sets of all selected pods. Their policies take over at once when an older EgressIP is deleted.

@@ -10,12 +10,13 @@ use crds::egress::REPLY_MARK;
 use crds::names;
 use crds::net::Family;
 
-use crate::compile::acl::{self, Addresses, FAMILIES, Rule};
+use crate::compile::build::acl::{self, Addresses, FAMILIES, Rule};
+use crate::compile::build::rows::{self, RULE_OWNER};
+use crate::compile::external::{bandwidth, steering};
 use crate::compile::lookup::routers;
-use crate::compile::rows::{self, RULE_OWNER};
 use crate::compile::subnet::replies::{can_mark, mark};
 use crate::compile::view::View;
-use crate::compile::{balancer, bandwidth, interconnection, steering};
+use crate::compile::{balancer, interconnection};
 use crate::model::compiled::{Facts, Kind, REPLY_SET, RowKey, Table};
 use crate::model::links::Link;
 use crate::model::projected::SharedUnit;

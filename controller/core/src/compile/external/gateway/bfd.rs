@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::Replica;
 use super::workload::Workload;
-use crate::compile::generated;
+use crate::compile::build::generated;
 use crate::compile::lookup::pods;
 use crate::compile::view::View;
 use crate::model::watched::Meta;
@@ -33,10 +33,12 @@ impl Timers {
             is_limited |= !range.contains(&number);
             number.clamp(*range.start(), *range.end())
         };
-        let mut group = Group::default();
-        group.min_rx = limit(self.min_rx, 1000, INTERVALS);
-        group.min_tx = limit(self.min_tx, 1000, INTERVALS);
-        group.multiplier = limit(self.multiplier, 3, MULTIPLIERS).try_into().unwrap_or(u8::MAX);
+        let group = Group {
+            min_rx: limit(self.min_rx, 1000, INTERVALS),
+            min_tx: limit(self.min_tx, 1000, INTERVALS),
+            multiplier: limit(self.multiplier, 3, MULTIPLIERS).try_into().unwrap_or(u8::MAX),
+            ..Group::default()
+        };
         (group, is_limited)
     }
 
@@ -66,10 +68,11 @@ pub(super) fn configure(
     for pod in pods.filter(|pod| pod.meta.annotations.contains_key(&key)) {
         let allocations = pods::allocations(view, &namespace, &pod.meta.name);
         let Some(internal) = allocations.first() else { continue };
-        let mut replica = bfd::Replica::default();
-        replica.addresses = internal.ips().collect();
-        replica.mac = internal.mac.to_string();
-        replica.serving = serving.iter().any(|other| other.pod.meta.uid == pod.meta.uid);
+        let replica = bfd::Replica {
+            addresses: internal.ips().collect(),
+            mac: internal.mac.to_string(),
+            serving: serving.iter().any(|other| other.pod.meta.uid == pod.meta.uid),
+        };
         group.replicas.push(replica);
     }
     workload.annotate(&key, &owner.name);

@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{
 };
 use serde_json::{Value, json};
 
-use crate::compile::generated;
+use crate::compile::build::generated;
 use crate::model::watched::AGENT;
 
 const CAPABILITIES: [&str; 2] = ["NET_ADMIN", "NET_RAW"];

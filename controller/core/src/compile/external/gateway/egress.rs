@@ -12,13 +12,13 @@ use serde_json::{Value, json};
 
 use super::workload::{self, Workload};
 use super::{EGRESS_ID, Replica, Steering, bfd, observability, qos, routing, sessions};
-use crate::compile::acl;
-use crate::compile::generated::Generated;
+use crate::compile::build::acl;
+use crate::compile::build::generated::Generated;
+use crate::compile::build::report::{self, Outcome, conflict, invalid};
+use crate::compile::build::rows;
 use crate::compile::lookup::gateways::{
     id, internal_subnet, is_tunnelled, policy_sources, port_group, selected, untranslated, vpc,
 };
-use crate::compile::report::{self, Outcome, conflict, invalid};
-use crate::compile::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef, Table};
 use crate::model::links::Link;
@@ -105,11 +105,11 @@ pub(in crate::compile) fn compile(view: &dyn View, gateway: &VpcEgressGateway, f
 /// The fields that ask for traffic to be treated in a way that it is not.
 pub(crate) fn ineffective(gateway: &VpcEgressGateway) -> Vec<&'static str> {
     let spec = &gateway.spec;
-    let has_mode = spec.added.external_network_mode.as_ref().is_some_and(|mode| !mode.is_empty());
+    let has_mode = spec.external_network_mode.as_ref().is_some_and(|mode| !mode.is_empty());
 
     applying([
         (
-            has_mode && !spec.added.uses_primary_network(),
+            has_mode && !spec.uses_primary_network(),
             "externalNetworkMode has no effect unless it is PrimaryCNI",
         ),
         (spec.bgp_conf.is_empty() && !spec.evpn_conf.is_empty(), "evpnConf has no effect without bgpConf"),
@@ -155,7 +155,7 @@ fn steer(
         nets = left;
     }
     // A family that the external subnet lacks keeps its usual route.
-    let families = match spec.added.uses_primary_network() {
+    let families = match spec.uses_primary_network() {
         true => vec![Family::V4],
         false => {
             super::cidrs(view, &spec.external_subnet).iter().map(|net| Family::of(&net.addr())).collect()
@@ -181,7 +181,7 @@ fn steer(
 /// `None` if traffic leaves through the primary network.
 fn external_subnet<'a>(view: &dyn View, gateway: &'a VpcEgressGateway) -> Outcome<Option<&'a str>> {
     let spec = &gateway.spec;
-    if !spec.added.uses_primary_network() {
+    if !spec.uses_primary_network() {
         if spec.external_subnet.is_empty() {
             return invalid("set externalSubnet, or externalNetworkMode PrimaryCNI");
         }

@@ -7,9 +7,9 @@ use crds::keys;
 use crds::scale::ROUTERS_WITHOUT_BROADCASTS;
 
 use super::{rules, sessions};
+use crate::compile::build::{report, rows};
 use crate::compile::lookup::routers;
 use crate::compile::view::View;
-use crate::compile::{report, rows};
 use crate::model::compiled::ObjectRef;
 use crate::model::links::Link;
 use crate::model::projected::Allocation;

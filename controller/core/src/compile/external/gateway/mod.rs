@@ -4,13 +4,13 @@
 mod bfd;
 mod containers;
 pub(crate) mod egress;
-pub(super) mod listed_eips;
+pub(in crate::compile) mod listed_eips;
 pub(crate) mod nat;
 mod networks;
 mod observability;
-pub(super) mod qos;
+pub(in crate::compile) mod qos;
 mod routing;
-pub(super) mod rules;
+pub(in crate::compile) mod rules;
 mod sessions;
 mod workload;
 
@@ -20,9 +20,9 @@ use std::sync::Arc;
 use crds::net::Family;
 use ovsdb::Value;
 
-use super::report::{self, Outcome, pending};
 use super::steering::{self, cidrs};
-use super::{generated, rows};
+use crate::compile::build::report::{self, Outcome, pending};
+use crate::compile::build::{generated, rows};
 use crate::compile::lookup::gateways::nat_namespace;
 use crate::compile::lookup::pods;
 use crate::compile::view::View;

@@ -15,11 +15,11 @@ use serde_json::json;
 
 use super::workload::{self, Workload};
 use super::{NAT_ID, Replica, Steering, bfd, networks, qos, routing, rules, sessions};
-use crate::compile::acl::{self, FAMILIES};
-use crate::compile::generated::{self, Generated};
+use crate::compile::build::acl::{self, FAMILIES};
+use crate::compile::build::generated::{self, Generated};
+use crate::compile::build::report::{self, Outcome, invalid, problem, text};
+use crate::compile::build::rows;
 use crate::compile::lookup::gateways::{external_subnet, external_subnets, source_set, sources};
-use crate::compile::report::{self, Outcome, invalid, problem, text};
-use crate::compile::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 use crate::model::links::Link;

@@ -5,7 +5,7 @@ use crds::{keys, net};
 use serde_json::json;
 
 use super::workload::{Workload, attachment};
-use crate::compile::report::{self, Outcome, invalid};
+use crate::compile::build::report::{self, Outcome, invalid};
 use crate::compile::view::View;
 use crate::model::watched::VpcNatGateway;
 
@@ -39,9 +39,10 @@ pub(super) fn attach(view: &dyn View, gateway: &VpcNatGateway, workload: &mut Wo
         workload.add_network(&format!("{definition}@{interface}"));
         workload.annotate(&keys::pod_key(&provider, "logical_switch"), name);
         workload.annotate(&keys::pod_key(&provider, "port_security"), "false");
-        let mut network = Network::default();
-        network.cidrs = super::cidrs(view, name);
-        network.gateways = net::parse_dual_ips(subnet.gateway()).unwrap_or_default().iter().collect();
+        let network = Network {
+            cidrs: super::cidrs(view, name),
+            gateways: net::parse_dual_ips(subnet.gateway()).unwrap_or_default().iter().collect(),
+        };
         workload.containers.forwards_ipv6 |= network.gateways.iter().any(|gateway| gateway.is_ipv6());
         attached.push((provider, network));
     }

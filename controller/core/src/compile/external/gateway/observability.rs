@@ -4,8 +4,8 @@ use crds::gateway::observability::{CONFIG_KEY, Log, Settings};
 use serde_json::json;
 
 use super::workload::Workload;
-use crate::compile::generated;
-use crate::compile::report::{Outcome, invalid};
+use crate::compile::build::generated;
+use crate::compile::build::report::{Outcome, invalid};
 use crate::compile::view::View;
 use crate::model::watched::VpcEgressGateway;
 

@@ -6,8 +6,8 @@ use crds::BandwidthLimitRule;
 use crds::gateway::{Direction, EXTERNAL_INTERFACE, INTERNAL_INTERFACE, Limit};
 use serde_json::json;
 
-use crate::compile::report::{self, Outcome, conflict, found, invalid, problem};
-use crate::compile::rows;
+use crate::compile::build::report::{self, Outcome, conflict, found, invalid, problem};
+use crate::compile::build::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind};
 use crate::model::links::Link;

@@ -6,18 +6,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use crds::RouteFilters;
 use crds::bgp::{Peering, Routing};
 use crds::net::overlap;
-use crds::spec::RouteFilters;
 use crds::{BgpConfSpec, keys, names};
 use ipnet::IpNet;
 
 use super::cidrs;
 use super::workload::Workload;
+use crate::compile::build::report::{self, Outcome, conflict, found, invalid, problem};
+use crate::compile::build::rows;
+use crate::compile::external::{bgp_conf, nat, steering};
 use crate::compile::lookup::gateways;
-use crate::compile::report::{self, Outcome, conflict, found, invalid, problem};
+use crate::compile::querier;
 use crate::compile::view::View;
-use crate::compile::{bgp_conf, nat, querier, rows, steering};
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::links::{self, Link};
 use crate::model::projected::{AllocationStatus, nat_port};
@@ -138,7 +140,7 @@ pub(super) fn of_egress(
     let refused = refused(view, vpc, &spec.external_subnet, workload);
     let routing = workload.routing.insert(Routing::default());
     (routing.tunnelled, routing.refused) = (!spec.evpn_conf.is_empty(), refused);
-    let kinds = [Kind::BGP_CONF, Kind::EVPN_CONF];
+    let kinds = [Kind::BgpConf, Kind::EvpnConf];
     if let Err(problem) = report::readable(view, &kinds[..1 + usize::from(routing.tunnelled)]) {
         *routing = last;
         return Err(problem);
@@ -162,7 +164,7 @@ pub(super) fn of_egress(
     let own = Vec::from_iter(routing.announced.iter().copied());
     let mut foreign = gateways::untranslated(view, spec);
     foreign.retain(|source| crds::net::subtract(*source, &own) == [*source]);
-    let (withheld, filtered) = apply_filters(routing, &bgp.meta, &bgp.spec.added.route_filters);
+    let (withheld, filtered) = apply_filters(routing, &bgp.meta, &bgp.spec.route_filters);
     let notes = [unannounced(&foreign, &format!("they are in no subnet of Vpc {vpc}")), withheld];
     for note in notes.into_iter().flatten() {
         rows::warning(facts, &report::reference(gateway), &gateway.meta.uid, rows::NO_EFFECT, &note);
@@ -204,7 +206,7 @@ fn peering(gateway: &VpcNatGateway) -> Result<Peering, String> {
         ..BgpConfSpec::default()
     })?;
     peering.ttl = speaker.extra_args.iter().rev().find_map(|it| multihop(it)).unwrap_or(peering.ttl);
-    peering.with_secret(gateway.spec.added.bgp_password_secret_ref.as_ref())
+    peering.with_secret(gateway.spec.bgp_password_secret_ref.as_ref())
 }
 
 /// Gives a NAT gateway its routing. It learns nothing unless an import filter asks for that.
@@ -225,7 +227,7 @@ pub(super) fn of_nat(
             routing.announced.extend(allocation.ips().filter(|ip| served.contains(ip)).map(IpNet::from));
         }
     }
-    let (withheld, filtered) = apply_filters(&mut routing, &gateway.meta, &spec.added.route_filters);
+    let (withheld, filtered) = apply_filters(&mut routing, &gateway.meta, &spec.route_filters);
     if let Some(note) = withheld {
         rows::warning(facts, &report::reference(gateway), &gateway.meta.uid, rows::NO_EFFECT, &note);
     }

@@ -11,9 +11,9 @@ use ipnet::IpNet;
 use serde_json::{Value, json};
 
 use super::qos;
+use crate::compile::build::report::{self, Outcome, conflict, found, invalid, pending, problem, text};
+use crate::compile::build::rows;
 use crate::compile::lookup::gateways;
-use crate::compile::report::{self, Outcome, conflict, found, invalid, pending, problem, text};
-use crate::compile::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind};
 use crate::model::kinds::Typed;
@@ -194,6 +194,11 @@ pub(in crate::compile) fn eip(view: &dyn View, object: &IptablesEip, facts: &mut
         |(word, kind)| Some((word, view.stores().linked_objects(kind, Link::Eip(meta.name.clone())).next()?));
     let users: Vec<_> = kinds.into_iter().filter_map(first).collect();
     report::finalizer(facts, object, meta.deleting_at.is_none() || !users.is_empty());
+    // A new leader has not decided yet, so the former one's status stays.
+    if view.lease(&nat_port(&meta.name)) == AllocationStatus::Pending {
+        return;
+    }
+
     let outcome = Eip::of(view, object).and_then(|eip| {
         let differs = |text: &String| {
             text.trim().parse().is_ok_and(|ip: IpAddr| eip.allocation.ips().all(|own| own != ip))

@@ -4,8 +4,8 @@ use crds::bgp::{CONDITION, Session, Sessions};
 use crds::keys;
 
 use super::Replica;
+use crate::compile::build::{report, rows};
 use crate::compile::view::View;
-use crate::compile::{report, rows};
 use crate::model::compiled::{Facts, Gate};
 use crate::model::kinds::HasKind;
 use crate::model::validate::summary;

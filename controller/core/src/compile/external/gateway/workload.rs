@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crds::SecretKey;
 use crds::bgp::{self, Routing};
 use crds::gateway::{
     ATTACHED_INTERFACE, CONFIG_KEY, Config, EXTERNAL_INTERFACE, PRIMARY_NETWORK_VARIABLE, Route,
     SECONDARY_VARIABLE,
 };
-use crds::spec::SecretKey;
 use crds::{keys, net};
 use serde_json::{Value, json};
 
 use super::containers::Containers;
-use crate::compile::generated::{self, Generated};
-use crate::compile::report::{self, Outcome, found, invalid};
-use crate::compile::rows;
+use crate::compile::build::generated::{self, Generated};
+use crate::compile::build::report::{self, Outcome, found, invalid};
+use crate::compile::build::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Fields, Gate, Kind, ObjectRef};
 use crate::model::watched::{ConfigMap, Meta, Nad, NadKind, Object};

@@ -7,9 +7,10 @@ use crds::{keys, names};
 use ipnet::IpNet;
 use serde_json::json;
 
-use crate::compile::report::{self, Outcome, invalid, text};
+use crate::compile::build::report::{self, Outcome, invalid, text};
+use crate::compile::build::rows;
+use crate::compile::gateway_nodes;
 use crate::compile::view::View;
-use crate::compile::{gateway_nodes, rows};
 use crate::model::compiled::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
 use crate::model::links::Link;
 use crate::model::projected::Selecting;

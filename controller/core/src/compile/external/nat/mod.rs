@@ -6,9 +6,9 @@
 //!
 //! A NAT row is deleted only if Weir created or adopted it, so rows added by hand stay.
 
-pub(super) mod external_config;
-pub(super) mod pod;
-pub(super) mod rules;
+pub(in crate::compile) mod external_config;
+pub(in crate::compile) mod pod;
+pub(in crate::compile) mod rules;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,20 +18,22 @@ use crds::net::{self, Family};
 use ipnet::IpNet;
 use ovsdb::Value;
 
-use super::report::{self, Outcome, conflict, found, invalid, pending};
-use super::rows::{self, RULE_OWNER};
-use super::vpc::external;
-use super::{acl, routes, steering};
+use super::steering;
+use crate::compile::build::acl;
+use crate::compile::build::report::{self, Outcome, conflict, found, invalid, pending};
+use crate::compile::build::rows::{self, RULE_OWNER};
 use crate::compile::lookup::routers::{has_port, inner_switches};
 use crate::compile::lookup::{gateways, lb_rules, nat_rules};
+use crate::compile::routes;
 use crate::compile::view::View;
+use crate::compile::vpc::external;
 use crate::model::compiled::{Column, EntryFact, Facts, Kind, MemberFact, RowKey, Table};
 use crate::model::links::{Link, OVN_EIP_USERS};
 use crate::model::projected::{Allocation, EipType, SharedUnit};
 use crate::model::watched::{Meta, Object, Protocol};
 
 /// The addresses of an OvnEip that the VPC's router can use.
-pub(super) fn eip(view: &dyn View, name: &str, vpc: &Arc<str>) -> Outcome<Arc<Allocation>> {
+pub(in crate::compile) fn eip(view: &dyn View, name: &str, vpc: &Arc<str>) -> Outcome<Arc<Allocation>> {
     let eip = found(view.ovn_eip(name), "OvnEip", name)?;
     if eip.kind == Some(EipType::SwitchPort) {
         return invalid(format!("OvnEip {name} is of type lsp, which cannot be used for NAT"));
@@ -67,7 +69,7 @@ fn vpc_of(view: &dyn View, user: &Object) -> Option<Arc<str>> {
 }
 
 /// Checks that the VPC's router has a port in the external subnet.
-pub(super) fn connected(view: &dyn View, vpc: &str, subnet: &str) -> Outcome {
+pub(in crate::compile) fn connected(view: &dyn View, vpc: &str, subnet: &str) -> Outcome {
     let found = report::vpc(view, vpc)?;
     if has_port(view, vpc, subnet) {
         return Ok(());
@@ -82,7 +84,13 @@ pub(super) fn connected(view: &dyn View, vpc: &str, subnet: &str) -> Outcome {
 }
 
 /// Checks that no older rule forwards this port of the OvnEip.
-pub(super) fn check_port(view: &dyn View, rule: &Meta, eip: &str, protocol: Protocol, port: u16) -> Outcome {
+pub(in crate::compile) fn check_port(
+    view: &dyn View,
+    rule: &Meta,
+    eip: &str,
+    protocol: Protocol,
+    port: u16,
+) -> Outcome {
     let link = Link::EipPort(eip.into(), protocol, port);
     let firsts = [Kind::OvnDnatRule, Kind::RouterLbRule]
         .map(|kind| view.stores().linked_objects(kind, link.clone()).next());
@@ -97,11 +105,11 @@ pub(super) fn check_port(view: &dyn View, rule: &Meta, eip: &str, protocol: Prot
 }
 
 /// Makes OVN announce the VPC's NAT addresses, so that neighbors notice when one moves between VPCs.
-pub(super) fn announce(vpc: &Arc<str>, eip: &Allocation, facts: &mut Facts) {
+pub(in crate::compile) fn announce(vpc: &Arc<str>, eip: &Allocation, facts: &mut Facts) {
     rows::need(facts, SharedUnit::Announce(vpc.clone(), eip.subnet.clone()));
 }
 
-pub(super) fn announcements(vpc: &str, subnet: &str, facts: &mut Facts) {
+pub(in crate::compile) fn announcements(vpc: &str, subnet: &str, facts: &mut Facts) {
     let switch = RowKey::new(Table::LogicalSwitch, subnet);
     rows::named(Table::LogicalSwitchPort, &names::switch_port(subnet, vpc), switch, "ports")
         .keys("options", [("nat-addresses", "router")])
@@ -110,7 +118,7 @@ pub(super) fn announcements(vpc: &str, subnet: &str, facts: &mut Facts) {
 
 /// Sends traffic that the router must translate to the EIP's network, where a node or a gateway pod would take it
 /// otherwise. With a `port`, only the replies from that one.
-pub(super) fn route(
+pub(in crate::compile) fn route(
     view: &dyn View,
     (vpc, eip): (&str, &Allocation),
     sources: &[IpNet],
@@ -169,7 +177,12 @@ fn floating_ip(
     rows::need(facts, SharedUnit::FloatingIps(vpc.clone()));
 }
 
-pub(super) fn nat_row(vpc: &str, kind: &str, external: IpAddr, internal: &str) -> rows::RowBuilder {
+pub(in crate::compile) fn nat_row(
+    vpc: &str,
+    kind: &str,
+    external: IpAddr,
+    internal: &str,
+) -> rows::RowBuilder {
     let key = rows::nat_key(vpc, kind, &external.to_string(), internal);
     rows::child(Table::Nat, &key, RowKey::new(Table::LogicalRouter, vpc), "nat")
         .whole("type", Value::string(kind))
@@ -184,7 +197,7 @@ fn hairpin_row(vpc: &str) -> RowKey {
 
 /// Translates the floating IPs on the client's switch. The router would miss the replies of a pod in the
 /// same subnet.
-pub(super) fn hairpin(view: &dyn View, vpc: &str, facts: &mut Facts) {
+pub(in crate::compile) fn hairpin(view: &dyn View, vpc: &str, facts: &mut Facts) {
     let row = hairpin_row(vpc);
     rows::root(Table::LoadBalancer, &row.key).ids(&[RULE_OWNER]).add(facts);
     for switch in inner_switches(view, vpc) {
@@ -193,7 +206,7 @@ pub(super) fn hairpin(view: &dyn View, vpc: &str, facts: &mut Facts) {
 }
 
 /// The external subnet's gateway of an address's family.
-pub(super) fn external_gateway(view: &dyn View, subnet: &str, like: IpAddr) -> Option<IpAddr> {
+pub(in crate::compile) fn external_gateway(view: &dyn View, subnet: &str, like: IpAddr) -> Option<IpAddr> {
     let gateways = net::parse_dual_ips(&view.subnet(subnet)?.spec.gateway).ok()?;
     gateways.iter().find(|gateway| gateway.is_ipv4() == like.is_ipv4())
 }

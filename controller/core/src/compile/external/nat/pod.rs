@@ -6,10 +6,12 @@ use std::sync::Arc;
 use crds::{keys, net};
 
 use super::external_config;
+use crate::compile::build::report::{self, Outcome, conflict, invalid};
+use crate::compile::build::rows;
+use crate::compile::external::steering;
 use crate::compile::lookup::{pods, routers};
-use crate::compile::report::{self, Outcome, conflict, invalid};
+use crate::compile::tenants::restricted;
 use crate::compile::view::View;
-use crate::compile::{restricted, rows, steering};
 use crate::model::compiled::{Facts, ObjectRef};
 use crate::model::links::Link;
 use crate::model::projected::{Allocation, EipType, PodView, SharedUnit};

@@ -8,12 +8,13 @@ use ipnet::IpNet;
 use serde_json::{Value, json};
 
 use super::external_config;
+use crate::compile::build::report::{self, Outcome, conflict, invalid, text};
+use crate::compile::build::rows;
+use crate::compile::external::steering;
 use crate::compile::lookup::lb_rules;
 use crate::compile::lookup::nat_rules::{Target, target};
-use crate::compile::report::{self, Outcome, conflict, invalid, text};
 use crate::compile::rule_balancer::{Probes, RuleBalancer};
 use crate::compile::view::View;
-use crate::compile::{rows, steering};
 use crate::model::compiled::Facts;
 use crate::model::kinds::Typed;
 use crate::model::links::{self, Link};

@@ -1,15 +1,17 @@
 //! What a class grants the tenants of a segment: clients, shared Services and a way out.
 
-use crds::spec::Routed;
+use crds::Routed;
 use crds::{names, net};
 
 use super::isolation::{self, BLOCKED, GRANT, LISTED, OUTSIDE, UNLISTED};
 use super::segment::Segment;
 use super::settings;
-use crate::compile::acl::{Addresses, Direction, Rule};
-use crate::compile::service_link::{clients, filters, outside};
+use crate::compile::build::acl::{Addresses, Direction, Rule};
+use crate::compile::build::rows;
+use crate::compile::external::steering;
+use crate::compile::tenants::service_link::{clients, filters, outside};
 use crate::compile::view::View;
-use crate::compile::{own_node, probe_sources, rows, steering};
+use crate::compile::{own_node, probe_sources};
 use crate::model::compiled::{Facts, RowKey, Table};
 use crate::model::projected::{AllocationStatus, SharedUnit};
 

@@ -12,8 +12,8 @@ use serde_json::json;
 
 use super::segment::Segment;
 use super::settings::{self, Settings};
+use crate::compile::build::{report, rows};
 use crate::compile::view::View;
-use crate::compile::{report, rows};
 use crate::model::compiled::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
 use crate::model::links::Link;
 use crate::model::projected::{Allocation, IpPoolView};

@@ -8,10 +8,11 @@ use serde_json::json;
 use super::segment::Segment;
 use super::settings::{self, Settings};
 use super::{dns, ranges, shared};
+use crate::compile::build::report::{self, Outcome, pending, problem};
+use crate::compile::build::rows;
+use crate::compile::dns::cluster_dns;
 use crate::compile::lookup::services;
-use crate::compile::report::{self, Outcome, pending, problem};
 use crate::compile::view::View;
-use crate::compile::{cluster_dns, rows};
 use crate::model::compiled::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
 use crate::model::strings::digest;
 use crate::model::watched::TenantNetworkClass;
@@ -20,10 +21,11 @@ use crate::model::watched::TenantNetworkClass;
 pub(in crate::compile) fn compile(view: &dyn View, class: &TenantNetworkClass, facts: &mut Facts) -> Outcome {
     let Some(settings) = Settings::of(view, class).transpose()? else { return Ok(()) };
 
-    let mut record = Record::default();
-    record.settings = settings.routed.clone();
-    record.nameservers = cluster_dns::nameservers(view);
-    record.service_cidrs = services::cidrs(view).into_iter().collect();
+    let record = Record {
+        settings: settings.routed.clone(),
+        nameservers: cluster_dns::nameservers(view),
+        service_cidrs: services::cidrs(view).into_iter().collect(),
+    };
     let record = json!(record).to_string();
 
     let segments: Vec<_> = Segment::all(view).filter(|segment| segment.class == &*class.meta.name).collect();
@@ -98,7 +100,7 @@ pub(in crate::compile) fn collect_segment(view: &dyn View, name: &str, facts: &m
     };
     if !is_wanted
         && segment.used(view) == 0
-        && report::readable(view, &[Kind::TENANT_CLASS, Kind::IpPool]).is_ok()
+        && report::readable(view, &[Kind::TenantNetworkClass, Kind::IpPool]).is_ok()
     {
         rows::kube(facts, &segment.reference(), &segment.meta.uid, Gate::Now, Fields::Absent);
     }

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::segment::{NUMBER_BITS, Segment, host_bits};
 use super::settings::Settings;
 use super::{blocks, class, ranges};
-use crate::compile::rows;
+use crate::compile::build::rows;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::reasons::ADDRESS_REPLACED;
@@ -96,8 +96,7 @@ fn claim(
     }
 
     // The class's unit completes the record.
-    let mut record = Record::default();
-    record.settings = settings.routed.clone();
+    let record = Record { settings: settings.routed.clone(), ..Record::default() };
     class::create_segment(
         view,
         settings,

@@ -10,9 +10,9 @@ use ipnet::IpNet;
 use ovsdb::Value;
 
 use super::segment::{Segment, host_bits};
-use crate::compile::acl::{self, Direction, Rule};
 use crate::compile::admin_policy::LAST;
-use crate::compile::rows::{self, RowBuilder};
+use crate::compile::build::acl::{self, Direction, Rule};
+use crate::compile::build::rows::{self, RowBuilder};
 use crate::compile::view::View;
 use crate::model::compiled::Facts;
 use crate::model::projected::SharedUnit;

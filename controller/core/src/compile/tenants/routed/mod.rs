@@ -11,9 +11,9 @@
 //!
 //! A block is allocated by creating the `IPPool` that is named after it, which only one namespace can do.
 
-pub(super) mod access;
-pub(super) mod blocks;
-pub(super) mod class;
+pub(in crate::compile) mod access;
+pub(in crate::compile) mod blocks;
+pub(in crate::compile) mod class;
 pub(crate) mod dns;
 mod former;
 pub(crate) mod isolation;
@@ -21,7 +21,7 @@ mod ranges;
 mod segment;
 mod settings;
 pub(crate) mod shared;
-pub(super) mod tenant;
+pub(in crate::compile) mod tenant;
 
 use std::sync::Arc;
 
@@ -30,11 +30,11 @@ use crate::model::compiled::Kind;
 use crate::model::links::Link;
 
 /// Whether the cluster has any segment.
-pub(super) fn in_use(view: &dyn View) -> bool {
+pub(in crate::compile) fn in_use(view: &dyn View) -> bool {
     view.stores().linked_objects(Kind::Subnet, Link::Segment).next().is_some()
 }
 
 /// Whether a namespace has any block.
-pub(super) fn has_blocks(view: &dyn View, namespace: &Arc<str>) -> bool {
+pub(in crate::compile) fn has_blocks(view: &dyn View, namespace: &Arc<str>) -> bool {
     !blocks::of(view, namespace).is_empty()
 }

@@ -5,9 +5,10 @@ use ipnet::IpNet;
 
 use super::segment::{fitting_bits, host_bits};
 use super::settings::{self, Settings};
+use crate::compile::external::steering;
 use crate::compile::lookup::{cluster, services};
+use crate::compile::tenants::service_link;
 use crate::compile::view::View;
-use crate::compile::{service_link, steering};
 use crate::model::compiled::Kind;
 use crate::model::host_addresses;
 use crate::model::links::Link;

@@ -36,7 +36,7 @@ impl<'a> Segment<'a> {
         let subnet = view.subnet(name)?;
 
         let nets = net::parse_dual_cidrs(&subnet.spec.cidr_block).unwrap_or_default();
-        let is_served = subnet.supported && subnet.invalid.is_none() && subnet.is_ovn();
+        let is_served = subnet.has_switch();
         Some(Self { meta, class, block_bits, nets, is_served })
     }
 

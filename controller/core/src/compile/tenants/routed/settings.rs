@@ -1,17 +1,18 @@
 //! Checks the `routed` block of a class.
 
+use crds::Routed;
 use crds::net::Family;
-use crds::spec::Routed;
 use ipnet::IpNet;
 
 use super::segment::Segment;
-use crate::compile::report::{Outcome, invalid, pending};
-use crate::compile::service_link::settings::{is_label, reference};
+use crate::compile::build::report::{Outcome, invalid, pending};
+use crate::compile::build::{acl, rows};
+use crate::compile::external::steering;
+use crate::compile::tenants::service_link::settings::{is_label, reference};
 use crate::compile::view::View;
-use crate::compile::{acl, rows, steering};
 use crate::model::watched::TenantNetworkClass;
 
-/// A segment's name contains it, and must fit into a label.
+/// The longest name of a routed class. A segment's name contains the class's, and must fit into a label.
 const LONGEST_NAME: usize = 36;
 const DEFAULT_BLOCK_SIZE: i32 = 256;
 

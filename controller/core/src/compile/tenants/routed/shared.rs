@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use super::isolation::{self, GRANT};
 use super::segment::Segment;
-use crate::compile::acl::{self, Addresses, Direction, Rule};
+use crate::compile::build::acl::{self, Addresses, Direction, Rule};
+use crate::compile::build::report::{Outcome, conflict};
+use crate::compile::build::rows;
+use crate::compile::dns::cluster_dns;
 use crate::compile::lookup::pods;
-use crate::compile::report::{Outcome, conflict};
-use crate::compile::service_link::{filters, shared};
+use crate::compile::tenants::service_link::{filters, shared};
 use crate::compile::view::View;
-use crate::compile::{cluster_dns, rows};
 use crate::model::compiled::{Facts, LINK_SET};
 use crate::model::strings::digest;
 use crate::model::watched::{Parsed, Protocol, ServiceSpec};

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::target_ports::TargetPorts;
-use crate::compile::generated::Generated;
-use crate::compile::report::{Outcome, pending, problem};
+use crate::compile::build::generated::Generated;
+use crate::compile::build::report::{Outcome, pending, problem};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::projected::{Allocation, AllocationStatus};

@@ -6,8 +6,9 @@ use crds::service_link::ROUTER_PREFIX;
 use ovsdb::Value;
 
 use super::Link;
+use crate::compile::balancer;
+use crate::compile::build::rows;
 use crate::compile::view::View;
-use crate::compile::{balancer, rows};
 use crate::model::compiled::{EntryFact, Facts, MemberFact, RowKey, Table};
 use crate::model::watched::{Parsed, Protocol, ServiceSpec};
 

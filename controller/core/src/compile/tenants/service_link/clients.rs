@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use crds::spec::ExportClients;
+use crds::ExportClients;
 
 use super::{filters, settings};
-use crate::compile::acl::Addresses;
+use crate::compile::build::acl::Addresses;
+use crate::compile::build::report::{Outcome, invalid};
+use crate::compile::build::rows;
+use crate::compile::external::steering;
 use crate::compile::lookup::pods;
-use crate::compile::report::{Outcome, invalid};
 use crate::compile::view::View;
-use crate::compile::{rows, steering};
 use crate::model::compiled::{Facts, LINK_SET};
 use crate::model::projected::SharedUnit;
 use crate::model::strings::digest;

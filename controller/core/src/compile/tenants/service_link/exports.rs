@@ -5,17 +5,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+use crds::ExportClients;
 use crds::service_link::ExportedPort;
-use crds::spec::ExportClients;
 
 use super::backends::{self, Backend, Place};
 use super::balancers::{self, LinkBalancer};
 use super::listing::{self, ListedPod};
 use super::target_ports::{Ports, TargetPorts};
 use super::{Link, ports, settings};
-use crate::compile::generated::Generated;
+use crate::compile::build::generated::Generated;
+use crate::compile::build::report::{Outcome, Problem, problem};
 use crate::compile::lookup::pods;
-use crate::compile::report::{Outcome, Problem, problem};
 use crate::model::compiled::Facts;
 use crate::model::projected::Balancer;
 use crate::model::watched::{NamedPort, Parsed, Protocol, ServiceSpec};

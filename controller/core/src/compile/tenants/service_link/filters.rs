@@ -11,7 +11,7 @@ use ovsdb::Value;
 
 use super::target_ports::TargetPorts;
 use super::{Link, OWNER, clients, outside, topology};
-use crate::compile::{acl, rows};
+use crate::compile::build::{acl, rows};
 use crate::model::compiled::{Facts, LINK_SET, RowKey, Table};
 use crate::model::strings::digest;
 use crate::model::watched::Protocol;

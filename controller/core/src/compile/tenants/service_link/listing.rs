@@ -17,9 +17,9 @@ use crds::service_link::EXPORT_SUFFIX;
 use serde_json::{Value, json};
 
 use super::Link;
-use crate::compile::generated::{self, Generated};
-use crate::compile::report::{self, Outcome, invalid, pending};
-use crate::compile::rows;
+use crate::compile::build::generated::{self, Generated};
+use crate::compile::build::report::{self, Outcome, invalid, pending};
+use crate::compile::build::rows;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::watched::{Endpoint, NamedPort, Parsed, ServiceSpec};
 
@@ -124,5 +124,5 @@ pub(super) fn generate(
     let with_ports = pods.iter().filter(|pod| !pod.ports.is_empty());
     let subsets: Value = with_ports.map(|pod| subset(link, service, pod)).collect();
     let body = json!({ "metadata": { "labels": labels }, "subsets": subsets });
-    generated.apply(facts, ObjectRef::namespaced(Kind::ENDPOINTS, namespace.clone(), name), body)
+    generated.apply(facts, ObjectRef::namespaced(Kind::Endpoints, namespace.clone(), name), body)
 }

@@ -15,22 +15,22 @@
 //! which needs no allocation.
 
 mod address;
-pub(super) mod backends;
-pub(super) mod balancers;
-pub(super) mod clients;
+pub(in crate::compile) mod backends;
+pub(in crate::compile) mod balancers;
+pub(in crate::compile) mod clients;
 pub(crate) mod dns;
 mod exports;
 pub(crate) mod far_end;
-pub(super) mod filters;
+pub(in crate::compile) mod filters;
 mod listing;
-pub(super) mod outside;
+pub(in crate::compile) mod outside;
 mod placement;
-pub(super) mod policy_peers;
+pub(in crate::compile) mod policy_peers;
 mod ports;
-pub(super) mod settings;
-pub(super) mod shared;
+pub(in crate::compile) mod settings;
+pub(in crate::compile) mod shared;
 pub(crate) mod shared_ports;
-pub(super) mod subnet;
+pub(in crate::compile) mod subnet;
 mod target_ports;
 mod topology;
 
@@ -39,13 +39,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use crds::service_link::{INNER_ADDRESSES, ROUTER_PREFIX, SUBNET, SWITCH_PREFIX};
-use crds::spec::{ServiceLink, VpcFields};
-use crds::{VpcSpec, net};
+use crds::{ServiceLink, VpcSpec, net};
 use ipnet::IpNet;
 
-use super::generated::Generated;
-use super::report::{self, Outcome, Problem, conflict, invalid};
-use super::{routed, rows, steering};
+use super::routed;
+use crate::compile::build::generated::Generated;
+use crate::compile::build::report::{self, Outcome, Problem, conflict, invalid};
+use crate::compile::build::rows;
+use crate::compile::external::steering;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Gate, ObjectRef, RowKey, Table};
 use crate::model::projected::{Allocation, SharedUnit, SubnetView};
@@ -121,38 +122,43 @@ impl Link<'_> {
 }
 
 /// What works of a link.
-pub(super) struct State {
+pub(in crate::compile) struct State {
     /// The link itself and its DNS server.
-    pub(super) ready: Outcome,
+    pub(in crate::compile) ready: Outcome,
     /// The entries of the settings that have no effect.
-    pub(super) settings: Vec<Problem>,
+    pub(in crate::compile) settings: Vec<Problem>,
     /// The Services that are not exported in full, each with its namespace.
     pub(super) exports: Vec<(String, Problem)>,
 }
 
 impl State {
     /// All problems, or those that concern one of the VPC's namespaces.
-    pub(super) fn problems(self, namespace: Option<&str>) -> Vec<Problem> {
+    pub(in crate::compile) fn problems(self, namespace: Option<&str>) -> Vec<Problem> {
         let exports = self.exports.into_iter().filter(|(of, _)| namespace.is_none_or(|own| own == of));
         self.ready.err().into_iter().chain(self.settings).chain(exports.map(|(_, problem)| problem)).collect()
     }
 }
 
 /// Adds a Vpc's link and its condition, or deletes what a former link has generated.
-pub(super) fn compile(view: &dyn View, name: &str, facts: &mut Facts) {
+pub(in crate::compile) fn compile(view: &dyn View, name: &str, facts: &mut Facts) {
     let Some((vpc, fields)) = settings::of(view, name) else { return };
     let problems = build(view, vpc, &fields, facts).map(|state| state.problems(None));
     report(&report::reference(vpc), &vpc.meta.uid, problems, facts);
 }
 
 /// The state of a Vpc's link, if it asks for one.
-pub(super) fn state(view: &dyn View, name: &str) -> Option<State> {
+pub(in crate::compile) fn state(view: &dyn View, name: &str) -> Option<State> {
     let (vpc, fields) = settings::of(view, name)?;
     build(view, vpc, &fields, &mut Facts::default())
 }
 
 /// States the condition `ServicesLinked`. `None` removes it.
-pub(super) fn report(object: &ObjectRef, uid: &Arc<str>, problems: Option<Vec<Problem>>, facts: &mut Facts) {
+pub(in crate::compile) fn report(
+    object: &ObjectRef,
+    uid: &Arc<str>,
+    problems: Option<Vec<Problem>>,
+    facts: &mut Facts,
+) {
     let Some(mut problems) = problems else {
         return rows::condition(facts, object, uid, Gate::Now, (CONDITION, false), ("", ""));
     };
@@ -174,7 +180,7 @@ pub(super) fn report(object: &ObjectRef, uid: &Arc<str>, problems: Option<Vec<Pr
     }
 }
 
-fn build(view: &dyn View, vpc: &Vpc, fields: &VpcFields, facts: &mut Facts) -> Option<State> {
+fn build(view: &dyn View, vpc: &Vpc, fields: &VpcSpec, facts: &mut Facts) -> Option<State> {
     let mut generated = Generated::new(view, vpc);
     if vpc.meta.name == view.config().cluster_router && routed::in_use(view) {
         routed::dns::objects(view.config()).into_iter().for_each(|object| generated.retain(object));
@@ -204,7 +210,7 @@ fn build(view: &dyn View, vpc: &Vpc, fields: &VpcFields, facts: &mut Facts) -> O
 fn open<'a>(
     view: &'a dyn View,
     vpc: &'a Vpc,
-    fields: &'a VpcFields,
+    fields: &'a VpcSpec,
     generated: &mut Generated<'_>,
     facts: &mut Facts,
 ) -> Outcome<Link<'a>> {

@@ -6,18 +6,21 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use crds::ServiceLink;
 use crds::net::{self, Family};
 use crds::protected::Role;
 use crds::service_link::SUBNET;
-use crds::spec::ServiceLink;
 use crds::{VpcSpec, names};
 use ipnet::IpNet;
 
 use super::{Link, filters, topology};
+use crate::compile::build::report::{Outcome, conflict, invalid};
+use crate::compile::build::{acl, rows};
+use crate::compile::external::steering;
+use crate::compile::interconnection;
 use crate::compile::lookup::cluster;
-use crate::compile::report::{Outcome, conflict, invalid};
+use crate::compile::tenants::routed;
 use crate::compile::view::View;
-use crate::compile::{acl, interconnection, routed, rows, steering};
 use crate::model::compiled::{EntryFact, Facts, Kind, RowKey, Table};
 use crate::model::projected::SharedUnit;
 use crate::model::watched::TenantNetworkClass;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use crds::spec::ServiceLink;
+use crds::ServiceLink;
 
 use super::{Link, address};
+use crate::compile::build::report::{Outcome, Problem, problem};
 use crate::compile::lookup::cluster;
-use crate::compile::report::{Outcome, Problem, problem};
 use crate::compile::view::View;
 use crate::model::labels::Labels;
 use crate::model::strings::digest;

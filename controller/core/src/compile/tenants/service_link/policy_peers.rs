@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use crds::ServiceLink;
 use crds::service_link::{INNER_ADDRESSES, SUBNET};
-use crds::spec::ServiceLink;
 
 use super::{settings, subnet};
 use crate::compile::view::View;

@@ -1,23 +1,23 @@
 //! The accepted settings of a link, and the checks that need no VPC.
 
-use crds::spec::{ServiceLink, VpcFields};
+use crds::{AddedFields, ServiceLink, VpcSpec};
 
 use super::exports::MOST_SERVICE_PORTS;
 use super::{clients, dns, outside, placement, shared};
-use crate::compile::report::{self, Outcome, Problem, found, invalid, problem};
-use crate::compile::rows::{self, NOT_YET};
+use crate::compile::build::report::{self, Outcome, Problem, found, invalid, problem};
+use crate::compile::build::rows::{self, NOT_YET};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::links::Link;
 use crate::model::validate::accepted;
 use crate::model::watched::{Object, Parsed, ServiceSpec, Vpc};
 
-/// A Vpc and its added fields in effect.
-pub(in crate::compile) fn of<'a>(view: &'a dyn View, name: &str) -> Option<(&'a Vpc, VpcFields)> {
+/// A Vpc, and a spec with only its added fields in effect.
+pub(in crate::compile) fn of<'a>(view: &'a dyn View, name: &str) -> Option<(&'a Vpc, VpcSpec)> {
     let Object::Vpc(vpc) = view.stores().object(&ObjectRef::cluster(Kind::Vpc, name))? else { return None };
     let fields = match view.vpc(name)?.rejected {
         Some(_) => accepted::added(vpc.status.accepted_spec.as_ref()),
-        None => vpc.spec.added.clone(),
+        None => vpc.spec.only_added(),
     };
     Some((vpc, fields))
 }
@@ -30,7 +30,7 @@ pub(in crate::compile) fn check(view: &dyn View, settings: &ServiceLink) -> Outc
 
 /// Warns about the settings of a Vpc that is not stored yet, for the webhook.
 pub(in crate::compile) fn review(view: &dyn View, vpc: &Vpc, facts: &mut Facts) {
-    let fields = &vpc.spec.added;
+    let fields = &vpc.spec;
     let mut found: Vec<_> = fields.service_link.iter().flat_map(|link| problems(view, link)).collect();
     let named = fields.exported_services.iter().filter(|entry| whole_namespace(entry).is_none());
     let exports = named.map(|entry| service(view, "exportedServices", entry));

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::{settings, shared};
-use crate::compile::acl::{Addresses, Rule};
+use crate::compile::build::acl::{Addresses, Rule};
 use crate::compile::view::View;
 use crate::model::selector::PodSelector;
 use crate::model::watched::{Parsed, Peer, PolicyRule, Ports, Protocol, ServiceSpec};

@@ -6,9 +6,10 @@ use ipnet::IpNet;
 use serde_json::json;
 
 use super::filters;
-use crate::compile::report::{self, Outcome, invalid, pending};
+use crate::compile::build::report::{self, Outcome, invalid, pending};
+use crate::compile::build::{acl, rows};
+use crate::compile::external::steering;
 use crate::compile::view::View;
-use crate::compile::{acl, rows, steering};
 use crate::model::compiled::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef, RowKey, Table};
 
 /// The common name of the address sets of all links.

@@ -11,7 +11,9 @@ use ovsdb::Value;
 
 use super::placement::Host;
 use super::{Link, OWNER, outside, ports, subnet};
-use crate::compile::{meters, nat, routes, rows};
+use crate::compile::build::rows;
+use crate::compile::external::nat;
+use crate::compile::{meters, routes};
 use crate::model::compiled::{Facts, RowKey, Table};
 
 /// The link router's route tables. Whatever enters by one port leaves by the other.

@@ -7,10 +7,13 @@ use ipnet::IpNet;
 use serde_json::json;
 
 use super::{Network, peers, ranges};
+use crate::compile::build::report::{self, Outcome, invalid, problem};
+use crate::compile::build::rows;
+use crate::compile::external::steering;
 use crate::compile::lookup::cluster;
-use crate::compile::report::{self, Outcome, invalid, problem};
+use crate::compile::tenants::aliases;
+use crate::compile::tenants::{routed, service_link};
 use crate::compile::view::View;
-use crate::compile::{routed, rows, service_link, steering};
 use crate::model::compiled::{Facts, Kind};
 use crate::model::isolation::RESTRICTED;
 use crate::model::projected::EXTERNAL_TAKES;
@@ -24,7 +27,7 @@ const HOST_BITS: u8 = 3;
 pub(in crate::compile) fn compile(view: &dyn View, class: &TenantNetworkClass, facts: &mut Facts) {
     let check = || {
         allowed(class)?;
-        crate::compile::aliases::check(view, class)?;
+        aliases::check(view, class)?;
         let name = &class.spec.external_subnet;
         if !name.is_empty()
             && report::subnet(view, name)?.spec.vlan.is_empty()
@@ -69,7 +72,7 @@ fn allowed(class: &TenantNetworkClass) -> Outcome<Vec<IpNet>> {
 
 /// The class of a namespace.
 pub(super) fn of<'a>(view: &'a dyn View, namespace: &Arc<str>) -> Outcome<&'a TenantNetworkClass> {
-    report::readable(view, &[Kind::TENANT_CLASS])?;
+    report::readable(view, &[Kind::TenantNetworkClass])?;
     match view.stores().class(namespace) {
         Some(class) => Ok(class),
         None if view.stores().is_restricted(namespace) => {

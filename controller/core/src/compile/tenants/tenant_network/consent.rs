@@ -4,8 +4,8 @@
 
 use serde_json::{Value, json};
 
+use crate::compile::build::{report, rows};
 use crate::compile::view::View;
-use crate::compile::{report, rows};
 use crate::model::compiled::{Facts, Fields, Gate};
 use crate::model::isolation::NOT_ADMITTED;
 use crate::model::watched::TenantNetwork;

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use crds::names;
 
 use super::{Network, class, link};
-use crate::compile::report::{Outcome, pending, problem};
+use crate::compile::build::report::{Outcome, pending, problem};
+use crate::compile::external::nat;
+use crate::compile::tenants::quota;
 use crate::compile::view::View;
 use crate::compile::vpc::external;
-use crate::compile::{nat, quota};
 
 /// The external subnet, if the network asks for it and may have it.
 pub(super) fn uplink(view: &dyn View, network: &Network<'_>) -> Outcome<Option<Arc<str>>> {

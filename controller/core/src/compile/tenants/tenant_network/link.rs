@@ -2,19 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use crds::spec::VpcFields;
+use crds::VpcSpec;
 
 use super::{Network, class, members};
-use crate::compile::report::{self, Outcome, pending, problem};
-use crate::compile::service_link;
+use crate::compile::build::report::{self, Outcome, pending, problem};
+use crate::compile::tenants::service_link;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::settings::PoolSettings;
 use crate::model::watched::{TenantNetwork, VpcDns};
 
 /// The added fields of the network's Vpc, without its exports. Without a class, it keeps what it has.
-fn granted(view: &dyn View, network: &Network<'_>) -> VpcFields {
-    let mut fields = VpcFields::default();
+fn granted(view: &dyn View, network: &Network<'_>) -> VpcSpec {
+    let mut fields = VpcSpec::default();
     if let Some(class) = view.stores().class(&network.object.meta.namespace) {
         fields.service_link = class.spec.service_link.clone().filter(|_| network.object.spec.is_primary());
         fields.external_bandwidth = class.spec.external_bandwidth.clone();
@@ -38,7 +38,7 @@ pub(super) fn leads_outside(view: &dyn View, network: &Network<'_>) -> bool {
 }
 
 /// The added fields of the network's Vpc. The owner's exports come first, so that guests cannot displace them.
-pub(super) fn fields(view: &dyn View, network: &Network<'_>, namespaces: &BTreeSet<&str>) -> VpcFields {
+pub(super) fn fields(view: &dyn View, network: &Network<'_>, namespaces: &BTreeSet<&str>) -> VpcSpec {
     let mut fields = granted(view, network);
     if fields.service_link.is_none() {
         return fields;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Network, class, consent, peers};
+use crate::compile::build::report::{Outcome, conflict, invalid, pending, problem};
 use crate::compile::lookup::pods;
-use crate::compile::quota;
-use crate::compile::report::{Outcome, conflict, invalid, pending, problem};
+use crate::compile::tenants::quota;
 use crate::compile::view::View;
 use crate::model::compiled::Kind;
 use crate::model::watched::TenantNetwork;
@@ -33,7 +33,7 @@ pub(super) fn host<'a>(view: &'a dyn View, guest: &TenantNetwork) -> Outcome<Net
     if wanted.split('/').next() == Some(namespace) {
         return invalid("join must name a network of another namespace");
     }
-    quota::competes(view, Kind::TENANT_NETWORK, &guest.meta)?;
+    quota::competes(view, Kind::TenantNetwork, &guest.meta)?;
     let lists = |host: &Network<'_>| {
         host.object.spec.shared_with.iter().any(|name| **name == **namespace)
             && consent::holds(view, host.object, namespace)

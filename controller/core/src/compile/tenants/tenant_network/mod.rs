@@ -1,24 +1,26 @@
 //! A TenantNetwork: a Vpc with one Subnet, and what else its spec asks for.
 //!
 //! Its class decides whether it comes into being. From then on it stays, whatever happens to the class, until it is
-//! deleted; [`super::orphans`] then deletes the generated objects.
+//! deleted; [`crate::compile::orphans`] then deletes the generated objects.
 
-pub(super) mod class;
+pub(in crate::compile) mod class;
 mod consent;
 mod external;
 mod link;
 mod members;
 mod objects;
 mod peers;
-pub(super) mod ranges;
+pub(in crate::compile) mod ranges;
 
 use std::sync::Arc;
 
 use crds::net::{self, DualNets};
 use serde_json::{Value, json};
 
-use super::report::{self, Outcome, invalid, pending};
-use super::{quota, rows, vpc_dns};
+use super::quota;
+use crate::compile::build::report::{self, Outcome, invalid, pending};
+use crate::compile::build::rows;
+use crate::compile::dns::vpc_dns;
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Gate, Kind};
 use crate::model::projected::VpcView;
@@ -71,7 +73,7 @@ impl<'a> Network<'a> {
     /// Checks that a new network may be created.
     fn admit(&self, view: &dyn View) -> Outcome {
         let meta = &self.object.meta;
-        quota::competes(view, Kind::TENANT_NETWORK, meta)?;
+        quota::competes(view, Kind::TenantNetwork, meta)?;
         let class = class::of(view, &meta.namespace)?;
         let role = members::check_primary(view, self.object);
         let cidrs = class::check_cidrs(view, class, self.nets);
@@ -116,7 +118,7 @@ impl<'a> Network<'a> {
     }
 }
 
-pub(super) fn compile(view: &dyn View, object: &TenantNetwork, facts: &mut Facts) {
+pub(in crate::compile) fn compile(view: &dyn View, object: &TenantNetwork, facts: &mut Facts) {
     consent::record(view, object, facts);
     let mut status = json!({ "vpc": "", "subnet": "", "cidr": "" });
     let outcome = if object.spec.join.is_empty() {

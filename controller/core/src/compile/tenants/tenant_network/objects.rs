@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use crds::spec::Extended;
 use crds::{keys, names};
 use ipnet::IpNet;
 use serde_json::{Value, json};
 
 use super::{Network, link, peers};
+use crate::compile::build::rows;
+use crate::compile::external::nat;
 use crate::compile::view::View;
-use crate::compile::{nat, rows};
 use crate::model::compiled::{Facts, Fields, Gate, Kind, KubeFact, ObjectRef};
 use crate::model::owner::GeneratedFor;
 use crate::model::strings::digest;
@@ -73,13 +73,14 @@ fn vpc(view: &dyn View, network: &Network<'_>, (namespaces, peers, uplink): Conn
             routes.extend(nets.map(|net| json!({ "cidr": net.trunc(), "nextHopIP": hop })));
         }
     }
-    let base = json!({
-        "namespaces": namespaces,
-        "extraExternalSubnets": Vec::from_iter(uplink),
-        "staticRoutes": routes,
-        "vpcPeerings": peerings,
-    });
-    json!(Extended::new(base, link::fields(view, network, namespaces)))
+
+    // The applied hash covers these lists even while they are empty, which `VpcSpec` would omit.
+    let mut spec = json!(link::fields(view, network, namespaces));
+    spec["namespaces"] = json!(namespaces);
+    spec["extraExternalSubnets"] = Value::from_iter(uplink);
+    spec["staticRoutes"] = routes.into();
+    spec["vpcPeerings"] = peerings.into();
+    spec
 }
 
 /// The NetworkAttachmentDefinition, unless an administrator has written one with its name.
@@ -90,7 +91,7 @@ fn attachment(view: &dyn View, owner: &Meta, provider: &str, facts: &mut Facts) 
         .object(&object)
         .is_some_and(|it| !it.meta().annotations.contains_key(keys::GENERATED_FOR))
     {
-        let own = ObjectRef { kind: Kind::TENANT_NETWORK, ..object.clone() };
+        let own = ObjectRef { kind: Kind::TenantNetwork, ..object.clone() };
         let message = format!("{object} already exists and is left alone; it needs the provider {provider}");
         return rows::warning(facts, &own, &owner.uid, "Conflict", &message);
     }
@@ -108,7 +109,7 @@ fn attachment(view: &dyn View, owner: &Meta, provider: &str, facts: &mut Facts) 
 /// States an object, or with `None` its absence.
 fn keep(view: &dyn View, owner: &Meta, object: ObjectRef, body: Option<Value>, facts: &mut Facts) {
     if let Some(mut body) = body {
-        let owner = GeneratedFor::new(Kind::TENANT_NETWORK, owner).to_string();
+        let owner = GeneratedFor::new(Kind::TenantNetwork, owner).to_string();
         body["metadata"]["annotations"][keys::GENERATED_FOR] = owner.into();
         body["metadata"]["annotations"][keys::APPLIED_HASH] = digest(&body).into();
         facts.kube.push(KubeFact { object, uid: None, gate: Gate::Now, fields: Fields::Applied(body) });

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use ipnet::IpNet;
 
 use super::{Network, class, consent, members};
-use crate::compile::report::{Outcome, conflict};
+use crate::compile::build::report::{Outcome, conflict};
 use crate::compile::view::View;
 use crate::model::strings::digest;
 use crate::model::watched::TenantNetwork;

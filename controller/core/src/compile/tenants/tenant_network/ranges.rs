@@ -6,10 +6,10 @@
 use crds::net::DualNets;
 use crds::protected::Role;
 
+use crate::compile::build::{acl, report, rows};
 use crate::compile::lookup::cluster;
-use crate::compile::service_link::{filters, outside};
+use crate::compile::tenants::service_link::{filters, outside};
 use crate::compile::view::View;
-use crate::compile::{acl, report, rows};
 use crate::model::compiled::{Facts, RowKey, Table};
 use crate::model::projected::SharedUnit;
 use crate::model::watched::TenantNetworkClass;

@@ -3,8 +3,8 @@
 use crds::names::{REFUSED_GROUP, RESTRICTED_GROUP};
 
 use super::TaggedRow;
+use crate::compile::build::rows::{STATELESS_GROUP, VLAN_GROUP};
 use crate::compile::meters;
-use crate::compile::rows::{STATELESS_GROUP, VLAN_GROUP};
 use crate::model::compiled::Table;
 
 pub(super) fn claim(table: Table, row: &TaggedRow<'_>, parent: Option<&str>) -> bool {

@@ -53,14 +53,13 @@ use crds::{keys, names};
 use ipnet::IpNet;
 use ovsdb::{Atom, Row, Value};
 
-use crate::compile::rows::{self, policy_key, route_key};
-use crate::compile::{bandwidth, bfd, querier, u2o, vip};
+use crate::compile::build::rows::{self, policy_key, route_key};
+use crate::compile::external::bandwidth;
+use crate::compile::{bfd, querier, u2o, vip};
 use crate::model::compiled::{RowKey, SECURITY_GROUP, Table};
-use crate::model::io::Config;
+use crate::model::config::Config;
 
 mod isolation;
-#[cfg(test)]
-pub(crate) mod legacy;
 mod policies;
 mod services;
 mod tenants;
@@ -210,7 +209,7 @@ pub(crate) fn governor(table: Table, row: &Row, holder: Option<Holder<'_>>) -> O
 
 /// The condition under which Weir manages a row without external_ids.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Governor {
+pub(crate) enum Governor {
     /// This router port has desired gateway chassis.
     Gateways(Arc<str>),
     /// This switch is an external network.

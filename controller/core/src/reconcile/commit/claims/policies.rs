@@ -5,8 +5,8 @@ use ovsdb::Row;
 
 use super::{Holder, TaggedRow};
 use crate::compile::admin_policy::LAST;
+use crate::compile::build::rows::DEFAULT_TIER;
 use crate::compile::policy::{ALLOW, LAST_DROP, NODE};
-use crate::compile::rows::DEFAULT_TIER;
 use crate::model::compiled::{BLOCKED_SET, SELECTOR_SET, Table};
 
 /// What follows the name of the policy's port group in the name of a row with the external id

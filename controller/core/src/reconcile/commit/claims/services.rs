@@ -3,7 +3,7 @@
 use super::TaggedRow;
 use crate::compile::balancer::{SERVICES_OWNER, VARIABLE};
 use crate::model::compiled::{CLUSTER_IP_SET, Table};
-use crate::model::io::Config;
+use crate::model::config::Config;
 use crate::model::watched::Protocol;
 
 pub(super) fn marked(row: &TaggedRow<'_>) -> bool {

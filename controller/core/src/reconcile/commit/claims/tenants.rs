@@ -1,10 +1,10 @@
 //! The rows of SecurityGroups, NAT and load balancer rules, gateways, service links and routed classes.
 
 use super::TaggedRow;
-use crate::compile::gateway::{EGRESS_ID, NAT_ID};
-use crate::compile::routed::isolation;
-use crate::compile::rows::RULE_OWNER;
-use crate::compile::service_link;
+use crate::compile::build::rows::RULE_OWNER;
+use crate::compile::external::gateway::{EGRESS_ID, NAT_ID};
+use crate::compile::tenants::routed::isolation;
+use crate::compile::tenants::service_link;
 use crate::model::compiled::{SECURITY_GROUP, Table};
 
 /// Kube-OVN's NAT rows look like those added by hand. They get Weir's mark when a rule adopts them.

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use ovsdb::Replica;
 
-use super::legacy::{Class, Legacy};
 use super::*;
-use crate::compile::facts_of as compile;
+use crate::compile::compile;
 use crate::compile::tests::fake::{Cluster, Families, config};
 use crate::model::compiled::{Column, RowFact};
+use crate::tests::kube_ovn_database::{Class, Legacy};
 
 /// The row that holds this one.
 fn parent(replica: &Replica, uuid: ovsdb::Uuid) -> Option<(Table, Arc<str>)> {

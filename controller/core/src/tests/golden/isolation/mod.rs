@@ -45,8 +45,8 @@ fn address(bench: &Bench, pod: &str) -> Option<String> {
 /// Restarts the controller with these settings and with cluster-wide policies.
 fn restart(bench: &mut Bench, isolation: Isolation) {
     bench.processes.iter_mut().for_each(|process| process.paused = true);
-    let core = Core::new(config(Families::V4), crate::compile::compile);
-    let process = bench.start_with(core.with_isolation(isolation));
+    let core = Core::new(crate::model::config::Config { isolation, ..config(Families::V4) });
+    let process = bench.start_with(core);
     bench.elect(process);
     bench.settle();
 }

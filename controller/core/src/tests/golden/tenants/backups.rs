@@ -52,7 +52,7 @@ impl Saved {
         body["metadata"]["name"] = json!(self.object.name);
         body["metadata"]["namespace"] = json!(self.object.namespace);
         body["metadata"]["uid"] = json!("restored");
-        bench.core().review_in_any_order(None, Some(&decode(self.object.kind, &body.to_string()).into()))
+        bench.core().review(None, Some(&decode(self.object.kind, &body.to_string())))
     }
 }
 

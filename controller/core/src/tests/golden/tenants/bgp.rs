@@ -25,10 +25,9 @@ fn gateway(bench: &mut Bench, vpc: &str, subnet: &str) -> ObjectRef {
 /// With the BgpConf and the gateway of Vpc `blue`.
 pub(super) fn peered() -> (Bench, ObjectRef, ObjectRef) {
     let mut bench = tenant();
-    bench.api.log.extend(Kind::EXTENSIONS.iter().map(|kind| (*kind, Vec::new())));
     restart(&mut bench, Families::V4);
     let spec = json!({ "localASN": 65000, "peerASN": 65001, "neighbours": ["172.18.0.1"] });
-    let conf = create(&mut bench, Kind::BGP_CONF, "peer", spec);
+    let conf = create(&mut bench, Kind::BgpConf, "peer", spec);
     let gateway = gateway(&mut bench, "blue", "inside");
     (bench, conf, gateway)
 }
@@ -87,14 +86,14 @@ fn a_missing_vpn_keeps_the_gateway_closed() {
     assert_problem(&bench, &gateway, "NotFound", "EvpnConf vpn");
     let made = routing(&bench, "blue");
     assert_eq!((&made["tunnelled"], &made["peering"]), (&json!(true), &Value::Null));
-    create(&mut bench, Kind::EVPN_CONF, "vpn", json!({ "vni": 7 }));
+    create(&mut bench, Kind::EvpnConf, "vpn", json!({ "vni": 7 }));
     assert_eq!(routing(&bench, "blue")["evpn"]["vni"], 7);
 }
 
 #[test]
 fn trusted_endpoints_reach_the_gateway_and_a_typo_keeps_the_last_ones() {
     let (mut bench, _, gateway) = peered();
-    let conf = create(&mut bench, Kind::EVPN_CONF, "vpn", json!({ "vni": 7 }));
+    let conf = create(&mut bench, Kind::EvpnConf, "vpn", json!({ "vni": 7 }));
     change(&mut bench, &gateway, json!({ "evpnConf": "vpn" }));
     change(&mut bench, &conf, json!({ "trustedEndpoints": [" 192.0.2.9,", "198.51.100.7/24"] }));
     let expected = json!(["192.0.2.9/32", "198.51.100.0/24"]);

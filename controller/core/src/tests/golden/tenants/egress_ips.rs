@@ -6,7 +6,7 @@ use super::*;
 
 fn egress_ip(bench: &mut Bench, name: &str, mut spec: Value) -> ObjectRef {
     json_patch::merge(&mut spec, &json!({ "pool": "pool", "namespaceSelector": {} }));
-    create(bench, Kind::EGRESS_IP, name, spec)
+    create(bench, Kind::EgressIp, name, spec)
 }
 
 fn status_of(bench: &Bench, object: &ObjectRef) -> Value {

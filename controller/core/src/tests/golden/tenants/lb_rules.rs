@@ -226,11 +226,11 @@ fn subsets(ip: &str) -> Value {
 #[test]
 fn listed_backends_are_published_once_endpoints_can_be_listed() {
     let mut bench = tenant();
-    let endpoints = ObjectRef::namespaced(Kind::ENDPOINTS, "web", "slr-r");
+    let endpoints = ObjectRef::namespaced(Kind::Endpoints, "web", "slr-r");
     let rule = create(&mut bench, Kind::SwitchLbRule, "r", listing("10.50.0.5"));
     assert_ready(&bench, &rule);
     assert_eq!(bench.api.get(&endpoints), None);
-    bench.api.log.insert(Kind::ENDPOINTS, Vec::new());
+    bench.api.log.insert(Kind::Endpoints, Vec::new());
     bench.settle();
     assert_eq!(bench.api.get(&endpoints).unwrap()["subsets"], subsets("10.50.0.5"));
     assert_quiet(&mut bench);
@@ -259,7 +259,7 @@ fn endpoints_are_adopted_only_with_their_service() {
     let mut bench = tenant();
     let kube_ovn = json!({ crds::keys::SWITCH_LB_VIP: "10.60.0.1" });
     for (annotations, ip) in [(json!({}), "10.50.0.5"), (kube_ovn, "10.50.0.6")] {
-        let endpoints = ObjectRef::namespaced(Kind::ENDPOINTS, "web", "slr-r");
+        let endpoints = ObjectRef::namespaced(Kind::Endpoints, "web", "slr-r");
         let body = json!({ "metadata": { "annotations": annotations }, "spec": { "clusterIP": "None" } });
         bench.api.create(&service("slr-r"), body).unwrap();
         bench.api.create(&endpoints, json!({ "subsets": subsets("10.50.0.5") })).unwrap();

@@ -147,6 +147,7 @@ fn only_nodes_that_can_serve_announce() {
         "ports": [{ "port": 80 }], "endpoints": [{ "addresses": ["10.16.0.9"], "nodeName": "n-2" }],
     });
     bench.api.create(&ObjectRef::namespaced(Kind::EndpointSlice, "web", "a"), slice).unwrap();
+    bench.settle();
     change(&mut bench, &service("a"), json!({ "externalTrafficPolicy": "Local" }));
     assert_eq!(
         (announcers(&bench, "a"), last_warning(&bench, &service("a"))),

@@ -233,7 +233,7 @@ fn statuses_fit_their_schemas() {
         add(&mut bench, &object, spec);
     }
     for (object, _) in everything().into_iter().filter(|(object, _)| object.kind.is_custom()) {
-        let kind = crate::model::resource::Resource::of(object.kind).unwrap().name;
+        let kind = crate::model::resource::Resource::of(object.kind).name;
         assert_eq!(super::schema::problems(kind, bench.api.get(&object).unwrap()), [""; 0], "{object}");
     }
 }
@@ -249,18 +249,18 @@ fn a_controller_that_cannot_list_a_kind_removes_nothing() {
     let state = |bench: &Bench| {
         let mut lines: BTreeSet<String> = all_rows(bench).lines().map(str::to_owned).collect();
         lines.extend(
-            Kind::ALL.iter().flat_map(|kind| bench.api.names(*kind)).map(|object| object.to_string()),
+            Kind::NEEDED.iter().flat_map(|kind| bench.api.names(*kind)).map(|object| object.to_string()),
         );
         lines.insert(gateways::config(bench, "vpc-nat-gw-e").to_string());
         lines
     };
     let (before, mut lost) = (state(&bench), Vec::new());
-    let optional = |kind: &&Kind| kind.holds_state() && Resource::of(**kind).unwrap().means_absent(403);
-    for kind in Kind::ALL.iter().filter(optional) {
+    let optional = |kind: &&Kind| kind.holds_state() && Resource::of(**kind).means_absent(403);
+    for kind in Kind::NEEDED.iter().filter(optional) {
         bench.processes.iter_mut().for_each(|process| process.paused = true);
-        let process = bench.start_with(Core::new(super::config(Families::V4), crate::compile::compile));
+        let process = bench.start_with(Core::new(super::config(Families::V4)));
         bench.processes[process].lagging.insert(*kind);
-        bench.input(process, Input::unreadable(*kind));
+        bench.input(process, Input::Unreadable(*kind));
         bench.elect(process);
         bench.run_without_timers();
         assert!(bench.processes[process].core.ready() && bench.processes[process].core.leading(), "{kind:?}");

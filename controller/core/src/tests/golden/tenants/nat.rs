@@ -102,6 +102,20 @@ fn a_rule_names_what_its_vpc_lacks() {
 }
 
 #[test]
+fn the_last_gateway_node_can_leave_before_another_ones_row_is_deleted() {
+    let mut bench = with_eip();
+    for node in ["n-1", "n-2"] {
+        let unlabelled = json!({ "metadata": { "labels": { crds::keys::EXTERNAL_GW_LABEL: null } } });
+        bench.api.edit(&ObjectRef::cluster(Kind::Node, node), unlabelled);
+        bench.watch(0, Kind::Node);
+        assert_eq!(bench.core().verify().first, Vec::<String>::new(), "without {node}");
+    }
+
+    bench.settle();
+    assert_quiet(&mut bench);
+}
+
+#[test]
 fn kube_ovns_rows_are_adopted_and_others_stay() {
     let mut bench = with_eip();
     for (number, logical) in [(1, "10.50.0.0/24"), (2, "10.70.0.0/24")] {

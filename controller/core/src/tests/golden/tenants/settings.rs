@@ -43,7 +43,7 @@ fn bgp_conf(patch: Value) -> String {
 
 fn evpn_conf(patch: Value) -> String {
     let (mut bench, _, gateway) = peered();
-    let conf = create(&mut bench, Kind::EVPN_CONF, "vpn", json!({ "vni": 7 }));
+    let conf = create(&mut bench, Kind::EvpnConf, "vpn", json!({ "vni": 7 }));
     change(&mut bench, &gateway, json!({ "evpnConf": "vpn" }));
     edit(&mut bench, &conf, patch);
     format!("{}{}", all_rows(&bench), routing(&bench, "blue"))

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::Bench;
 use crate::compile::tests::fake;
 use crate::model::compiled::{Kind, ObjectRef};
-use crate::model::io::Config;
+use crate::model::config::Config;
 
 pub(crate) fn config() -> Config {
     Config { version: "v0.0.0".into(), ..fake::config(fake::Families::V4) }

@@ -9,16 +9,16 @@ use ovsdb::Value;
 
 use super::isolation::{self, GRANT};
 use super::segment::Segment;
-use crate::compile::acl::{Addresses, Direction, Rule};
-use crate::compile::cluster_dns::nameservers;
-use crate::compile::generated::Generated;
-use crate::compile::report::{Outcome, pending, problem};
-use crate::compile::rows;
-use crate::compile::service_link::{self, backends, balancers, filters, shared};
-use crate::compile::tenant_dns::DEFAULT_REPLICAS;
+use crate::compile::build::acl::{Addresses, Direction, Rule};
+use crate::compile::build::generated::Generated;
+use crate::compile::build::report::{Outcome, pending, problem};
+use crate::compile::build::rows;
+use crate::compile::dns::cluster_dns::nameservers;
+use crate::compile::dns::tenant_dns::DEFAULT_REPLICAS;
+use crate::compile::tenants::service_link::{self, backends, balancers, filters, shared};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, MemberFact, ObjectRef, RowKey, Table};
-use crate::model::io::Config;
+use crate::model::config::Config;
 use crate::model::watched::{Parsed, ServiceSpec};
 
 /// The common name of the address sets of its pods.

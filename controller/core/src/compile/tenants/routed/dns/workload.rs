@@ -3,7 +3,7 @@
 use crds::routed::DNS;
 use serde_json::{Value, json};
 
-use crate::compile::tenant_dns::{LABEL, Server};
+use crate::compile::dns::tenant_dns::{LABEL, Server};
 
 pub(super) fn deployment(image: &str, owner_uid: &str, replicas: i32) -> Value {
     let mut deployment = Server { name: DNS, image, account: DNS, owner_uid, replicas }.deployment();

@@ -9,15 +9,15 @@ mod workload;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
-use crds::spec::LinkDns;
+use crds::LinkDns;
 
 use super::Link;
 use super::address::Served;
 use super::balancers::LinkBalancer;
-use crate::compile::cluster_dns;
-use crate::compile::generated::{self, Generated};
+use crate::compile::build::generated::{self, Generated};
+use crate::compile::build::report::{Outcome, invalid, pending, problem};
+use crate::compile::dns::cluster_dns;
 use crate::compile::lookup::pods;
-use crate::compile::report::{Outcome, invalid, pending, problem};
 use crate::compile::view::View;
 use crate::model::compiled::{Facts, Kind, ObjectRef};
 use crate::model::strings::digest;

@@ -9,10 +9,11 @@ use crds::net::Family;
 use crds::service_link::SUBNET;
 
 use super::PORT;
-use crate::compile::acl::{Addresses, FAMILIES, Rule};
-use crate::compile::service_link::{policy_peers, settings, shared_ports};
+use crate::compile::build::acl::{Addresses, FAMILIES, Rule};
+use crate::compile::dns::{cluster_dns, vpc_dns};
+use crate::compile::tenants::routed;
+use crate::compile::tenants::service_link::{policy_peers, settings, shared_ports};
 use crate::compile::view::View;
-use crate::compile::{cluster_dns, routed, vpc_dns};
 use crate::model::compiled::Kind;
 use crate::model::links::{CLUSTER_DNS_LABEL, Link};
 use crate::model::selector::{PodSelector, Scope};

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use crds::LinkDns;
 use crds::keys;
-use crds::spec::LinkDns;
 use serde_json::{Value, json};
 
-use crate::compile::service_link::{Link, outside, settings};
-use crate::compile::tenant_dns::{DEFAULT_REPLICAS, Server};
-use crate::compile::vpc_dns;
+use crate::compile::dns::tenant_dns::{DEFAULT_REPLICAS, Server};
+use crate::compile::dns::vpc_dns;
+use crate::compile::tenants::service_link::{Link, outside, settings};
 
 /// It answers for the VPC's namespaces and the shared Services. The cluster's other names do not exist.
 pub(super) fn deployment(link: &Link<'_>, dns: &LinkDns, name: &str) -> Value {

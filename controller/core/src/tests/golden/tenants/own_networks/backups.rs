@@ -27,11 +27,11 @@ fn place(bench: &Bench, network: &ObjectRef, address: &str) -> Option<(String, S
 }
 
 #[rstest]
-#[case::pod_first(&[Kind::Pod, Kind::TENANT_NETWORK])]
-#[case::network_first(&[Kind::TENANT_NETWORK, Kind::Pod])]
-#[case::with_generated_objects(&[Kind::Vpc, Kind::Subnet, Kind::Ip, Kind::Pod, Kind::TENANT_NETWORK])]
-#[case::ip_after_the_pod(&[Kind::Vpc, Kind::Subnet, Kind::Pod, Kind::Ip, Kind::TENANT_NETWORK])]
-#[case::generated_objects_last(&[Kind::TENANT_NETWORK, Kind::Pod, Kind::Subnet, Kind::Vpc])]
+#[case::pod_first(&[Kind::Pod, Kind::TenantNetwork])]
+#[case::network_first(&[Kind::TenantNetwork, Kind::Pod])]
+#[case::with_generated_objects(&[Kind::Vpc, Kind::Subnet, Kind::Ip, Kind::Pod, Kind::TenantNetwork])]
+#[case::ip_after_the_pod(&[Kind::Vpc, Kind::Subnet, Kind::Pod, Kind::Ip, Kind::TenantNetwork])]
+#[case::generated_objects_last(&[Kind::TenantNetwork, Kind::Pod, Kind::Subnet, Kind::Vpc])]
 fn a_pod_returns_to_its_network_with_its_address(
     #[case] order: &[Kind],
     #[values(false, true)] at_once: bool,
@@ -144,13 +144,19 @@ fn a_restored_pod_counts_against_the_quota_and_keeps_its_claim() {
 #[test]
 fn a_restored_guest_needs_the_owners_consent_again() {
     let mut bench = with_class();
-    network(&mut bench, "a/main", json!({ "cidr": CIDR, "sharedWith": ["b"] }));
+    let host = network(&mut bench, "a/main", json!({ "cidr": CIDR, "sharedWith": ["b"] }));
     let guest = network(&mut bench, "b/main", json!({ "join": "a/main" }));
     let pod = start(&mut bench, "b", "web");
+    let subnet = subnet_of(&bench, &pod).unwrap();
     let backup = [&pod, &guest, &cluster(Kind::Namespace, "b")].map(|object| Saved::of(&bench, object));
     backup.iter().for_each(|saved| delete(&mut bench, &saved.object));
 
     backup.iter().rev().for_each(|saved| saved.restore(&mut bench));
     restart(&mut bench, Families::V4);
     assert_eq!(subnet_of(&bench, &pod), None);
+
+    change(&mut bench, &host, json!({ "sharedWith": [] }));
+    change(&mut bench, &host, json!({ "sharedWith": ["b"] }));
+    bench.pass(60_000);
+    assert_eq!(subnet_of(&bench, &pod), Some(subnet));
 }

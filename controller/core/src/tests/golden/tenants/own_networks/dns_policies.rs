@@ -116,7 +116,7 @@ fn a_rule_for_the_clusters_dns_allows_a_vpc_dns() {
     for (name, data) in [("vpc-dns-config", settings), ("vpc-dns-corefile", json!({}))] {
         bench.api.create(&system(Kind::ConfigMap, name), json!({ "data": data })).unwrap();
     }
-    add(&mut bench, &ObjectRef::namespaced(Kind::TENANT_NETWORK, "a", "main"), json!({ "cidr": CIDR }));
+    add(&mut bench, &ObjectRef::namespaced(Kind::TenantNetwork, "a", "main"), json!({ "cidr": CIDR }));
     start(&mut bench, "a", "client");
     let egress = [rule(block("10.96.0.10/32"), json!(53))];
     add(

@@ -27,7 +27,7 @@ fn large_neighbors() -> Bench {
 fn restart_with(bench: &mut Bench, isolation: Isolation) {
     bench.processes.iter_mut().for_each(|process| process.paused = true);
     let process =
-        bench.start_with(Core::new(config(Families::V4), crate::compile::compile).with_isolation(isolation));
+        bench.start_with(Core::new(crate::model::config::Config { isolation, ..config(Families::V4) }));
     bench.elect(process);
     bench.settle();
 }

@@ -7,7 +7,7 @@ use super::*;
 pub(super) fn network_with_dns(bench: &mut Bench) -> Value {
     let dns = json!({ "addresses": ["10.96.0.53"], "image": "coredns" });
     change(bench, &class(), json!({ "serviceLink": { "dns": dns } }));
-    add(bench, &ObjectRef::namespaced(Kind::TENANT_NETWORK, "b", "main"), json!({ "cidr": CIDR }));
+    add(bench, &ObjectRef::namespaced(Kind::TenantNetwork, "b", "main"), json!({ "cidr": CIDR }));
     bench.pass(10_000);
 
     let server = bench.api.names(Kind::Deployment).into_iter().find(|it| it.name.starts_with("weir-dns-"));

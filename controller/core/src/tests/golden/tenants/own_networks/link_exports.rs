@@ -35,7 +35,7 @@ fn a_listing_has_what_clients_need_and_nothing_that_claims_it() {
     assert_eq!(listing["spec"]["ports"][0]["appProtocol"], port["appProtocol"]);
     assert!(listing["spec"]["ports"][0]["targetPort"].is_string());
 
-    let subset = &bench.api.get(&in_a(Kind::ENDPOINTS, "shop-exported")).unwrap()["subsets"][0];
+    let subset = &bench.api.get(&in_a(Kind::Endpoints, "shop-exported")).unwrap()["subsets"][0];
     assert_eq!(subset["ports"][0]["appProtocol"], port["appProtocol"]);
     assert_eq!(subset["addresses"][0]["hostname"], "shop-0");
     assert_eq!(subset["addresses"][0]["targetRef"]["uid"], bench.api.get(&pod).unwrap()["metadata"]["uid"]);

@@ -13,7 +13,7 @@ pub(super) fn service(bench: &mut Bench, namespace: &str, name: &str, ip: &str, 
 /// The network `a/main`, whose class shares `web/api`, and which exports `a/shop`.
 pub(super) fn linked() -> (Bench, ObjectRef) {
     let mut bench = with_class();
-    bench.api.log.insert(Kind::ENDPOINTS, Vec::new());
+    bench.api.log.insert(Kind::Endpoints, Vec::new());
     restart(&mut bench, Families::V4);
     service(&mut bench, "web", "api", "10.96.0.1", 1);
     let link = json!({ "sharedServices": ["web/api"], "exportTo": { "namespaces": ["web"] } });

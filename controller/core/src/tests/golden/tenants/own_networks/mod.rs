@@ -27,13 +27,12 @@ use super::*;
 const CIDR: &str = "10.200.0.0/24";
 
 fn class() -> ObjectRef {
-    cluster(Kind::TENANT_CLASS, "standard")
+    cluster(Kind::TenantNetworkClass, "standard")
 }
 
 /// The restricted namespaces `a`, `b` and `c`, whose class has the external network `wan`.
 fn with_class() -> Bench {
     let mut bench = tenant();
-    bench.api.log.extend(Kind::EXTENSIONS.iter().map(|kind| (*kind, Vec::new())));
     restart(&mut bench, Families::V4);
     for name in ["a", "b", "c"] {
         let labels = restricted_labels();
@@ -50,7 +49,7 @@ fn with_class() -> Bench {
 /// Creates `NAMESPACE/NAME`, without DNS.
 fn network(bench: &mut Bench, path: &str, mut spec: Value) -> ObjectRef {
     let (namespace, name) = path.split_once('/').unwrap();
-    let object = ObjectRef::namespaced(Kind::TENANT_NETWORK, namespace, name);
+    let object = ObjectRef::namespaced(Kind::TenantNetwork, namespace, name);
     spec["dns"] = false.into();
     bench.pass(1_000);
     add(bench, &object, spec);
@@ -152,7 +151,7 @@ fn the_webhook_does_not_take_a_deleted_namesake_for_a_rival() {
     let refusals = |name: &str| {
         let metadata = json!({ "name": name, "namespace": "a", "uid": "new", "creationTimestamp": "9999-01-01T00:00:00Z" });
         let text = json!({ "metadata": metadata, "spec": { "cidr": CIDR } }).to_string();
-        let object = decode(Kind::TENANT_NETWORK, &text);
+        let object = decode(Kind::TenantNetwork, &text);
         bench.core().review(None, Some(&object)).refusals
     };
     assert_eq!(refusals("other"), ["TenantNetwork main is already the primary network of the namespace"]);

@@ -11,7 +11,7 @@ fn preview(bench: &Bench, object: &ObjectRef, spec: &Value) -> Preview {
     });
     let mut body = bench.api.get(object).cloned().unwrap_or(json!({ "metadata": metadata }));
     json_patch::merge(&mut body, &json!({ "spec": spec }));
-    bench.core().fork().unwrap().preview(vec![decode(object.kind, &body.to_string())])
+    bench.core().fork().unwrap().apply(vec![decode(object.kind, &body.to_string())])
 }
 
 /// The routers, switches and router ports, as a preview words their creation.
@@ -49,7 +49,7 @@ fn a_tenant_network_and_an_edit_of_its_class_are_previewed() {
     let mut bench = with_class();
     let labels = json!({ "metadata": { "labels": { "pod-security.kubernetes.io/enforce": "baseline" } } });
     edit(&mut bench, &cluster(Kind::Namespace, "a"), labels);
-    let main = ObjectRef::namespaced(Kind::TENANT_NETWORK, "a", "main");
+    let main = ObjectRef::namespaced(Kind::TenantNetwork, "a", "main");
     let spec = json!({ "cidr": CIDR, "dns": false, "natOutgoing": true });
     let before = topology(&bench);
     let predicted = preview(&bench, &main, &spec);

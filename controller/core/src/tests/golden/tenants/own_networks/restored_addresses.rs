@@ -19,7 +19,7 @@ fn lose<const N: usize>(bench: &mut Bench, objects: [&ObjectRef; N]) -> [Saved; 
 fn lost_egress_ip() -> (Bench, Saved) {
     let mut bench = with_pool();
     let spec = json!({ "pool": "pool", "namespaceSelector": {} });
-    let [first, pay] = ["first", "pay"].map(|name| create(&mut bench, Kind::EGRESS_IP, name, spec.clone()));
+    let [first, pay] = ["first", "pay"].map(|name| create(&mut bench, Kind::EgressIp, name, spec.clone()));
     assert_eq!(field(&bench, &pay, "egressIPs"), json!([SECOND]));
 
     let [_, saved] = lose(&mut bench, [&first, &pay]);

@@ -1,0 +1,8 @@
+//! The networks that namespaces get by themselves, their links to other networks, and their restrictions and quotas.
+
+pub(super) mod aliases;
+pub(super) mod quota;
+pub(super) mod restricted;
+pub(crate) mod routed;
+pub(crate) mod service_link;
+pub(super) mod tenant_network;
