@@ -113,7 +113,7 @@ fn install_release(cluster: &Cluster, release: &Release) -> Result<()> {
     let mut weir = command(&release.weir.to_string_lossy(), ["manifests", "--image", &release.image]);
     weir.args(["--ovn-db-ips", &plan.primary(Net::Management, cluster.master()?.host()).to_string()]);
     weir.args(["--api-server", &socket(plan.primary(Net::Management, HOST_CONTROL), API_PORT)]);
-    weir.args(["--datapath", "netdev", "--iface", "eth1"]);
+    weir.args(["--datapath", lab.datapath().name(), "--iface", &lab.tunnel_nic()]);
     for (flag, (v4, v6)) in
         [("--pod-cidr", POD_CIDR), ("--join-cidr", JOIN_CIDR), ("--svc-cidr", SERVICE_CIDR)]
     {

@@ -22,6 +22,14 @@ pub enum Datapath {
 }
 
 impl Datapath {
+    /// Its name in Open vSwitch and in the chart.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Userspace => "netdev",
+            Self::Kernel => "system",
+        }
+    }
+
     /// The one that `WEIR_DATAPATH` names, or else the kernel's if it has the modules.
     pub(crate) fn for_new_lab() -> Result<Self> {
         let has = |module: &str| {

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 
 use crate::cache::Cache;
+use crate::datapath::Datapath;
 use crate::images::{self, Binaries, Wanted};
 use crate::install::Options;
 use crate::kernel::{self, Nodes};
@@ -125,7 +126,10 @@ pub(crate) fn boot(
         }),
         Box::new(|| life::up(name, 0, family, &programs, &cache).map(drop)),
     ])?;
-    let lab = Lab::existing(name)?;
+    let mut lab = Lab::existing(name)?;
+    if kind == Nodes::Userspace {
+        lab.select_datapath(Datapath::Userspace)?;
+    }
     wanted.context("no images")?.save(&lab)?;
     kube_proxy::set(&lab, proxy)?;
     if kind == Nodes::Guests {

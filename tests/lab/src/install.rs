@@ -119,8 +119,8 @@ pub fn values(lab: &Lab, options: &Options) -> Result<Value> {
         },
     });
     if lab.datapath() == Datapath::Userspace {
-        values["networking"]["datapath"] = json!(Datapath::Userspace);
-        values["networking"]["tunnelInterface"] = format!("eth{}", lab.tunnel_net().number()).into();
+        values["networking"]["datapath"] = lab.datapath().name().into();
+        values["networking"]["tunnelInterface"] = lab.tunnel_nic().into();
     }
     if kernel::is_used(lab) {
         kernel::adapt_values(&mut values);

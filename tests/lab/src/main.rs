@@ -343,12 +343,13 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
         }
         Action::Show => return show(&Lab::existing(name)?),
         Action::Demo { nodes, family, no_build, datapath, bare, options } => {
-            if datapath == Some(Datapath::Userspace) {
-                select_userspace_datapath()?;
-            }
             let binaries = if no_build { Binaries::AsTheyAre } else { Binaries::Build };
             if !bare {
-                let kind = if datapath == Some(Datapath::Kernel) { Nodes::Guests } else { Nodes::Namespaces };
+                let kind = match datapath {
+                    None => Nodes::Namespaces,
+                    Some(Datapath::Userspace) => Nodes::Userspace,
+                    Some(Datapath::Kernel) => Nodes::Guests,
+                };
                 return show(&demo::prepare_on(kind, name, nodes, family, binaries, &options)?);
             }
             demo::prepare_bare(name, nodes, family, binaries)?;
@@ -375,16 +376,6 @@ fn act(arguments: Arguments) -> Result<ExitCode> {
         Action::OutsideServe => outside::serve()?,
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Starts this program again with the variable that selects that datapath, unless it has it.
-fn select_userspace_datapath() -> Result<()> {
-    if std::env::var("WEIR_DATAPATH").is_ok_and(|name| name == "netdev") {
-        return Ok(());
-    }
-
-    let mut again = std::process::Command::new(std::env::current_exe()?);
-    Err(again.args(std::env::args_os().skip(1)).env("WEIR_DATAPATH", "netdev").exec().into())
 }
 
 fn show(lab: &Lab) -> Result<ExitCode> {

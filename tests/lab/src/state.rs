@@ -160,6 +160,17 @@ impl Lab {
         Ok(Self { plan, dir, cache: cache.clone(), kube: programs.kube.clone(), datapath })
     }
 
+    /// Overrides the datapath that the machine suggests, while the lab has no nodes.
+    pub(crate) fn select_datapath(&mut self, datapath: Datapath) -> Result<()> {
+        if datapath != self.datapath && !self.nodes()?.is_empty() {
+            bail!("lab {} has another datapath: take it down first", self.plan.name);
+        }
+
+        self.datapath = datapath;
+        let record = Record { plan: self.plan.clone(), kube: self.kube.clone(), datapath };
+        write_json(&self.path("lab.json"), &record)
+    }
+
     /// The datapath of its nodes.
     pub fn datapath(&self) -> Datapath {
         if kernel::is_used(self) { Datapath::Kernel } else { self.datapath }
@@ -171,6 +182,11 @@ impl Lab {
             Datapath::Kernel => Net::Management,
             Datapath::Userspace => Net::Underlay,
         }
+    }
+
+    /// The nodes' NIC on that network.
+    pub fn tunnel_nic(&self) -> String {
+        format!("eth{}", self.tunnel_net().number())
     }
 
     /// A path in the state folder.

@@ -11,6 +11,7 @@ use e2e::servers::eventually;
 use e2e::workload::Namespace;
 use lab::cache::Cache;
 use lab::checks::probe;
+use lab::datapath::Datapath;
 use lab::ovn::Ovn;
 use lab::state::Node;
 use lab::{images, programs};
@@ -25,15 +26,17 @@ const IMAGE: &str = "docker.io/weir/weir:next";
 const OLD_POD_IP: &str = "10.16.200.1";
 const OLD_POD_MAC: &str = "02:00:00:00:c8:01";
 
-/// The userspace datapath sends tunnel packets only from a bridge. Like Kube-OVN, this also pins the version.
-const PREPARE_CHASSIS: &str = r#"
+/// The userspace datapath sends tunnel packets only from a bridge.
+const BRIDGE_TUNNELS: &str = r#"
 prefix=$(ip -brief -4 address show eth1 | tr -s ' ' | cut -d ' ' -f 3)
 ovs-vsctl add-br br-phy -- set Bridge br-phy datapath_type=netdev -- add-port br-phy eth1
 ip address flush eth1
 ip address add "$prefix" dev br-phy
 ip link set br-phy up
-ovs-vsctl set Open_vSwitch . external_ids:ovn-encap-ip="${prefix%/*}" external_ids:ovn-match-northd-version=true
+ovs-vsctl set Open_vSwitch . external_ids:ovn-encap-ip="${prefix%/*}"
 "#;
+/// As Kube-OVN does.
+const PIN_VERSION: &str = "ovs-vsctl set Open_vSwitch . external_ids:ovn-match-northd-version=true";
 
 fn install(cluster: &Cluster, folder: &Path) -> Result<()> {
     let cache = Cache::open()?;
@@ -61,7 +64,10 @@ fn plug_old_pod(cluster: &Cluster, node: &Node) -> Result<()> {
 
     let plug = "ovs-vsctl add-port br-int old -- set Interface old external_ids:iface-id=old
         ovs-vsctl --timeout=60 wait-until Interface old external_ids:ovn-installed=true";
-    cluster.in_switch(node, &["sh", "-ec", PREPARE_CHASSIS])?;
+    if cluster.lab.datapath() == Datapath::Userspace {
+        cluster.in_switch(node, &["sh", "-ec", BRIDGE_TUNNELS])?;
+    }
+    cluster.in_switch(node, &["sh", "-ec", PIN_VERSION])?;
     cluster.in_switch(node, &["sh", "-ec", plug]).map(drop)
 }
 

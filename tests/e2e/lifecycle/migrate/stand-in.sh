@@ -42,14 +42,14 @@ start-ovs.sh)
     ovs-vswitchd "${log[@]}" --pidfile &
     # It outlives the agent.
     linger=2
-    ovs-vsctl --may-exist add-br br-int -- set Bridge br-int datapath_type=netdev fail_mode=secure
+    ovs-vsctl --may-exist add-br br-int -- set Bridge br-int datapath_type=@DATAPATH@ fail_mode=secure
     until ovs-ofctl add-flow br-int table=200,actions=drop; do sleep 0.2; done
     ovs-vsctl remove Open_vSwitch . external_ids ovn-remote
     if [ -n "${CHASSIS_IP:-}" ]; then
         id=/etc/openvswitch/system-id.conf
         [ -s $id ] || cat /proc/sys/kernel/random/uuid > $id
         ovs-vsctl set Open_vSwitch . external_ids:system-id="$(cat $id)" external_ids:ovn-remote="tcp:$OVN_DB_IPS:6642" \
-            external_ids:ovn-encap-type=geneve external_ids:ovn-encap-ip="$CHASSIS_IP" external_ids:ovn-bridge-datapath-type=netdev
+            external_ids:ovn-encap-type=geneve external_ids:ovn-encap-ip="$CHASSIS_IP" external_ids:ovn-bridge-datapath-type=@DATAPATH@
     fi
     ovn-controller "${log[@]}" --pidfile &
     ;;

@@ -9,6 +9,7 @@ use e2e::cluster::{Cluster, SYSTEM};
 use lab::api::{self, text};
 use lab::checks::probe;
 use lab::run::{capture, capture_with_input, command};
+use lab::state::Lab;
 use lab::{images, install, node, workspace_folder};
 use serde_json::{Value, json};
 
@@ -64,14 +65,15 @@ pub(super) fn deploy(cluster: &Cluster, shape: Shape, platform: &Value, scratch:
     if shape.tls {
         create_certificates(cluster, scratch)?;
     }
+    let script = include_str!("stand-in.sh").replace("@DATAPATH@", lab.datapath().name());
     let files = json!({
         "apiVersion": "v1", "kind": "ConfigMap",
         "metadata": {"name": "stand-in", "namespace": SYSTEM},
-        "data": {"stand-in.sh": include_str!("stand-in.sh"), "northbound.json": stored("northbound.json")?},
+        "data": {"stand-in.sh": script, "northbound.json": stored("northbound.json")?},
     });
     api::apply(lab, &files.to_string())?;
 
-    let (definitions, objects) = (definitions()?, objects(shape, platform, &members)?);
+    let (definitions, objects) = (definitions()?, objects(lab, shape, platform, &members)?);
     if shape.installer == Installer::Script {
         kubectl_with(cluster, &["apply"], &[definitions, objects].concat())?;
     } else {
@@ -138,7 +140,7 @@ fn definitions() -> Result<Vec<Value>> {
     crds::yaml::all()?.into_iter().map(definition).collect()
 }
 
-fn objects(shape: Shape, platform: &Value, members: &[String]) -> Result<Vec<Value>> {
+fn objects(lab: &Lab, shape: Shape, platform: &Value, members: &[String]) -> Result<Vec<Value>> {
     let enforcement = if shape.installer == Installer::ChartV2 { r#"="standard""# } else { "=standard" };
     let edits = platform["edits"].as_array().into_iter().flatten();
     let yaml = edits
@@ -146,6 +148,7 @@ fn objects(shape: Shape, platform: &Value, members: &[String]) -> Result<Vec<Val
             yaml.replace(text(pair, "/0"), text(pair, "/1"))
         })
         .replace("=standard", enforcement)
+        .replace("--iface=eth1", &format!("--iface={}", lab.tunnel_nic()))
         .replace("@MEMBERS@", &members.join(","))
         .replace("@REPLICAS@", &members.len().to_string())
         .replace("@SSL@", &shape.tls.to_string());

@@ -41,9 +41,10 @@ const INSTANCES: &str = "set -e; for n in 1 2; do
   ip link add tap$n up type veth peer name eth0 address fa:16:3e:00:0$n:05 netns vm$n
   nsenter --net=/run/netns/vm$n sh -ec \"ip link set eth0 up; ip address add 10.77.$n.5/24 dev eth0; ip route add default via 10.77.$n.1\"
 done";
+/// Its argument is the datapath.
 const SWITCH: &str = "
 for n in 1 2; do ovs-vsctl add-port br-int tap$n -- set Interface tap$n external_ids:iface-id=vm$n; done
-ovs-vsctl add-br br-ex -- set Bridge br-ex datapath_type=netdev -- set-manager ptcp:6640:127.0.0.1 \
+ovs-vsctl add-br br-ex -- set Bridge br-ex datapath_type=$0 -- set-manager ptcp:6640:127.0.0.1 \
   -- set Open_vSwitch . external_ids:ovn-bridge-mappings=physnet1:br-ex external_ids:ovn-cms-options=enable-chassis-as-gw \
   external_ids:ovn-chassis-mac-mappings=physnet1:fa:16:3e:00:00:99";
 
@@ -153,7 +154,7 @@ fn foreign_rows_bridges_and_instances_survive() -> Result<()> {
             let node = cluster.lab.node("n2")?;
             cluster.in_central(&["sh", "-ec", ROWS])?;
             cluster.sh(&node, INSTANCES)?;
-            cluster.in_switch(&node, &["sh", "-ec", SWITCH])?;
+            cluster.in_switch(&node, &["sh", "-ec", SWITCH, cluster.lab.datapath().name()])?;
             let before = foreign_state(cluster, &node)?;
             let survive = |change: &dyn Fn() -> Result<()>| {
                 let flow = Flow::start_in(cluster, &node, "/run/netns/vm1", [10, 77, 2, 5].into())?;

@@ -15,10 +15,8 @@ use lab::state::Lab;
 use lab::{api, control, demo, flannel, install, life, node};
 
 use super::shop::{EVERY_PATH, NEW, OLD, Shop};
-use super::{expect_no_trace, expect_refusal, expect_switched, migrate, migrate_watching};
+use super::{datapath_values, expect_no_trace, expect_refusal, expect_switched, migrate, migrate_watching};
 
-/// The lab's nodes may lack the kernel's datapath.
-const VALUES: &str = "--set networking.datapath=netdev,networking.tunnelInterface=eth1";
 const APPLY: &str = "--apply --allow dormant-policies --timeout 120";
 const NEW_RANGE: &str = "10.17.0.0/16";
 const TRACES: &str = r"flannel|cni0|cbr0|10\.16\.|weir-previous|weir-tunnels";
@@ -58,10 +56,10 @@ fn the_report_changes_nothing(cluster: &Cluster) -> Result<()> {
 
     expect_refusal(
         cluster,
-        VALUES,
+        &datapath_values(cluster),
         &["--allow dormant-policies", "shop/web", "MTU changes from 1450 to 1400"],
     )?;
-    let overlapping = format!("{APPLY} {VALUES} --set networking.podCIDR=10.16.0.0/16");
+    let overlapping = format!("{APPLY} {} --set networking.podCIDR=10.16.0.0/16", datapath_values(cluster));
     expect_refusal(cluster, &overlapping, &["overlaps podCIDR"])?;
     ensure!(state()? == before, "the report left objects behind");
     Ok(())
@@ -133,13 +131,14 @@ fn a_quota_refuses_a_replacement(cluster: &Cluster) -> Result<()> {
 /// The outage is after projectcalico/calico#6398.
 fn resumes_after_a_kill_and_an_outage(cluster: &Cluster) -> Result<()> {
     let mut is_midway = false;
-    let killed = migrate_watching(cluster, &format!("{APPLY} {VALUES}"), |line, command| {
-        is_midway |= line.contains("(2 of 3)");
-        if is_midway && line.contains("evicted pod") {
-            command.kill()?;
-        }
-        Ok(())
-    });
+    let killed =
+        migrate_watching(cluster, &format!("{APPLY} {}", datapath_values(cluster)), |line, command| {
+            is_midway |= line.contains("(2 of 3)");
+            if is_midway && line.contains("evicted pod") {
+                command.kill()?;
+            }
+            Ok(())
+        });
     killed.err().context("the command was not killed")?;
     expect_switched(cluster, "n1 n2")?;
     expect_refusal(cluster, "--finish", &["n2, n3 still use"])?;
@@ -191,7 +190,7 @@ fn three_nodes_switch_under_load() -> Result<()> {
             step("the report", || the_report_changes_nothing(cluster))?;
             shop.forget()?;
 
-            migrate(cluster, &format!("{APPLY} {VALUES} --max-nodes 0"))?;
+            migrate(cluster, &format!("{APPLY} {} --max-nodes 0", datapath_values(cluster)))?;
             old_pods_reach_no_database(cluster)?;
             migrate(cluster, &format!("{APPLY} --max-nodes 1"))?;
             shop.expect_answers(&EVERY_PATH)?;
@@ -229,7 +228,7 @@ fn a_single_node_switches_and_then_one_that_has_joined() -> Result<()> {
             let lab = &cluster.lab;
             let shop = Shop::open(cluster, "10.16.")?;
             shop.forget()?;
-            migrate(cluster, &format!("{APPLY} {VALUES}"))?;
+            migrate(cluster, &format!("{APPLY} {}", datapath_values(cluster)))?;
             shop.expect_answers(&[(NEW, NEW)])?;
 
             let joined = node::add(lab, None)?;

@@ -6,11 +6,10 @@ use e2e::lifecycle::with_lab;
 use lab::k3s;
 
 use super::shop::{EVERY_PATH, NEW, Shop};
-use super::{expect_no_trace, expect_refusal, expect_switched, migrate};
+use super::{datapath_values, expect_no_trace, expect_refusal, expect_switched, migrate};
 
 /// The lab has no images for these.
 const FLAGS: &str = "--disable=metrics-server,local-storage";
-const APPLY: &str = "--apply --timeout 120 --set networking.datapath=netdev,networking.tunnelInterface=eth1";
 
 #[test]
 fn its_policies_hold_throughout() -> Result<()> {
@@ -20,14 +19,15 @@ fn its_policies_hold_throughout() -> Result<()> {
         |cluster| {
             let lab = &cluster.lab;
             let shop = Shop::open(cluster, "10.42.")?;
-            migrate(cluster, &APPLY.replace("--apply", ""))?;
+            let options = format!("--timeout 120 {}", datapath_values(cluster));
+            migrate(cluster, &options)?;
             shop.forget()?;
 
-            migrate(cluster, &format!("{APPLY} --max-nodes 1"))?;
+            migrate(cluster, &format!("--apply {options} --max-nodes 1"))?;
             expect_switched(cluster, "n2")?;
             shop.expect_answers(&EVERY_PATH)?;
             shop.expect_node_ports()?;
-            migrate(cluster, APPLY)?;
+            migrate(cluster, &format!("--apply {options}"))?;
 
             expect_refusal(cluster, "--finish", &["--flannel-backend=none --disable-network-policy"])?;
             k3s::restart(lab, &lab.node("n1")?, "--flannel-backend=none --disable-network-policy")?;

@@ -14,6 +14,12 @@ use lab::api;
 use lab::progress::say;
 
 /// Runs `weir migrate-cni`, and shows each line of its output to `watch`. Returns the output as the value or the error.
+/// The options that select the lab's datapath.
+fn datapath_values(cluster: &Cluster) -> String {
+    let (datapath, nic) = (cluster.lab.datapath().name(), cluster.lab.tunnel_nic());
+    format!("--set networking.datapath={datapath},networking.tunnelInterface={nic}")
+}
+
 fn migrate_watching(
     cluster: &Cluster,
     arguments: &str,

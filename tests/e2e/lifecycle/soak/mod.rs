@@ -254,7 +254,9 @@ fn planted_faults_fail_it() -> Result<()> {
     // Each one leaves the cluster usable for the next.
     let planted = [
         (
-            Fault::Plant("ovs-vsctl add-br leftover -- set bridge leftover datapath_type=netdev"),
+            Fault::Plant(
+                "ovs-vsctl add-br leftover -- set bridge leftover datapath_type=$(ovs-vsctl get bridge br-int datapath_type)",
+            ),
             "leaked leftover",
         ),
         (Fault::Plant("kill -SEGV $(cat /run/ovn/ovn-controller.pid)"), CRASH),

@@ -17,6 +17,7 @@ use e2e::{apply, cluster_test};
 use lab::checks::example::ready_pod;
 use lab::checks::probe;
 use lab::checks::routed::CLIENTS;
+use lab::datapath::Datapath;
 use lab::vlan::Vlan;
 use serde_json::json;
 
@@ -110,29 +111,37 @@ fn a_connection_ends_when_its_service_is_no_longer_shared(cluster: &Cluster) -> 
     })
 }
 
-/// A smaller conntrack table of the userspace datapath on `n1`, until it is dropped.
-struct SmallTable<'a> {
+/// The conntrack table of `n1`. That of the userspace datapath is small until this is dropped. The kernel's keeps its
+/// size, which is also that of the machine's.
+struct Table<'a> {
     cluster: &'a Cluster,
-    former: String,
+    size: usize,
+    former_size: Option<String>,
 }
 
-impl<'a> SmallTable<'a> {
-    const SIZE: u16 = 4000;
+impl<'a> Table<'a> {
+    const SMALL: usize = 4000;
 
     fn appctl(cluster: &Cluster, arguments: &[&str]) -> Result<String> {
         cluster.in_switch(&cluster.lab.node("n1")?, &[&["ovs-appctl"], arguments].concat())
     }
 
-    fn set(cluster: &'a Cluster) -> Result<Self> {
+    fn prepare(cluster: &'a Cluster) -> Result<Self> {
+        if cluster.lab.datapath() == Datapath::Kernel {
+            let size = std::fs::read_to_string("/proc/sys/net/netfilter/nf_conntrack_max")?.trim().parse()?;
+            return Ok(Self { cluster, size, former_size: None });
+        }
+
         let former = Self::appctl(cluster, &["dpctl/ct-get-maxconns"])?.trim().to_owned();
-        Self::appctl(cluster, &["dpctl/ct-set-maxconns", &Self::SIZE.to_string()])?;
-        Ok(Self { cluster, former })
+        Self::appctl(cluster, &["dpctl/ct-set-maxconns", &Self::SMALL.to_string()])?;
+        Ok(Self { cluster, size: Self::SMALL, former_size: Some(former) })
     }
 }
 
-impl Drop for SmallTable<'_> {
+impl Drop for Table<'_> {
     fn drop(&mut self) {
-        if let Err(error) = Self::appctl(self.cluster, &["dpctl/ct-set-maxconns", &self.former]) {
+        let Some(size) = &self.former_size else { return };
+        if let Err(error) = Self::appctl(self.cluster, &["dpctl/ct-set-maxconns", size]) {
             eprintln!("failed to restore the size of the conntrack table: {error:#}");
         }
     }
@@ -140,6 +149,9 @@ impl Drop for SmallTable<'_> {
 
 #[apply(cluster_test)]
 fn a_flood_of_connections_leaves_room_for_other_tenants(cluster: &Cluster) -> Result<()> {
+    /// Each socket sends to this many.
+    const PORTS: u16 = 8000;
+
     with_class(cluster, || {
         let pods = [
             ["team-a", "noisy", "n1"],
@@ -149,20 +161,23 @@ fn a_flood_of_connections_leaves_room_for_other_tenants(cluster: &Cluster) -> Re
         ];
         let [noisy, sink, client, server] = start(cluster, pods)?;
         Host::pod(cluster, &server)?.serving(&[PORT])?;
-        let _table = SmallTable::set(cluster)?;
+        let table = Table::prepare(cluster)?;
 
         let any = if sink.addresses[0].is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
-        let socket = servers::inside(cluster, &noisy, || Ok(UdpSocket::bind(any)?))?;
-        let share = SmallTable::SIZE / 4;
-        let limits = || SmallTable::appctl(cluster, &["dpctl/ct-get-limits"]);
+        let sockets = (0..(2 * table.size).div_ceil(PORTS.into()))
+            .map(|_| servers::inside(cluster, &noisy, || Ok(UdpSocket::bind(any)?)))
+            .collect::<Result<Vec<_>>>()?;
+        let share = table.size / 4;
+        let limits = || Table::appctl(cluster, &["dpctl/ct-get-limits"]);
         eventually("the share to follow the table", || {
             ensure!(limits()?.contains(&format!("limit={share},")), "{}", limits()?);
             Ok(())
         })?;
 
         eventually("the flood to use up its share", || {
-            (1..=2 * SmallTable::SIZE)
-                .try_for_each(|port| socket.send_to(b"x", (sink.addresses[0], port)).map(drop))?;
+            for socket in &sockets {
+                (1..=PORTS).try_for_each(|port| socket.send_to(b"x", (sink.addresses[0], port)).map(drop))?;
+            }
             ensure!(limits()?.contains(&format!("limit={share},count={share}")), "{}", limits()?);
             Ok(())
         })?;

@@ -17,7 +17,7 @@ pub use self::machine::become_shell;
 pub(crate) use self::machine::{boot, shut_down};
 use crate::progress::{self, quiet_step, say};
 use crate::state::{Lab, Node, lock, read_json, write_json};
-use crate::{api, control, life, netns, node, packages};
+use crate::{api, control, life, netns, node, packages, uml};
 
 /// The name of the node for the databases and the controller.
 pub const CENTRAL: &str = "central";
@@ -32,9 +32,11 @@ const SLOWNESS: u32 = 8;
 /// What a lab's nodes are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Nodes {
-    /// They share the running kernel.
+    /// They share the running kernel, and use its datapath if it has one.
     #[default]
     Namespaces,
+    /// They share the running kernel, and use the userspace datapath.
+    Userspace,
     /// Each has a kernel of its own.
     Guests,
 }
@@ -67,6 +69,8 @@ pub(crate) fn further_images(lab: &Lab) -> Vec<PathBuf> {
 pub(crate) fn adapt_limits(lab: &Lab) {
     if is_used(lab) {
         progress::slow_down(SLOWNESS);
+    } else if uml::is_inside() {
+        progress::slow_down(uml::SLOWNESS);
     }
 }
 

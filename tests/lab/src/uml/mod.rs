@@ -28,6 +28,8 @@ const JOB: &str = "WEIR_UML_JOB";
 const MEMORY: &str = "10G";
 const DISK_BYTES: u64 = 40 << 30;
 const MOST_CPUS: usize = 8;
+/// How much longer a wait may take.
+pub(crate) const SLOWNESS: u32 = 3;
 
 /// Whether this process runs under [`run`].
 pub fn is_inside() -> bool {
@@ -123,6 +125,8 @@ impl Job<'_> {
         linux.args([format!("init={job}/init.sh"), format!("job={job}"), format!("uml_dir={job}")]);
         // seccomp is faster than ptrace. It does not protect the kernel from its programs, which a lab does not need.
         linux.args(["seccomp=on", "rootfstype=hostfs", "ro", "con=null", "ssl=null", "con0=null,fd:2"]);
+        // As on a machine that has not loaded `ipip`, a new namespace has no tunl0.
+        linux.arg("fb_tunnels=none");
         // Its memory is a file there.
         linux.env("TMPDIR", "/dev/shm").stderr(File::create(self.file("console"))?);
 
