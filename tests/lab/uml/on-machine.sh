@@ -6,7 +6,7 @@ request=$(mktemp -d "$WEIR_UML_JOB/requests/XXXXXX")
 
 {
   export -p
-  printf 'unset WEIR_UML_JOB CARGO; PATH=%q; cd %q && exec' "${PATH//$WEIR_UML_JOB\/bin:/}" "$PWD"
+  printf 'unset WEIR_UML_JOB CARGO GOMAXPROCS; PATH=%q; cd %q && exec' "${PATH//$WEIR_UML_JOB\/bin:/}" "$PWD"
   printf ' %q' "${0##*/}" "$@"
 } >"$request/draft"
 mv "$request/draft" "$request/run"

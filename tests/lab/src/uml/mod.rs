@@ -106,6 +106,8 @@ impl Job<'_> {
             format!("CARGO={job}/bin/cargo"),
             format!("TMPDIR={job}/tmp"),
             "WEIR_LAB_DIR=/var/lib/weir-lab".into(),
+            // A process's threads take turns there, so further ones would only spin and wake each other.
+            "GOMAXPROCS=1".into(),
         ]);
         line.extend_from_slice(words);
 
