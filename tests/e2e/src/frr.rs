@@ -19,7 +19,7 @@ pub const PASSWORD: &str = "se\"cret$1";
 /// Runs in mount and PID namespaces of its own, which hold FRR's group and sockets and end its daemons.
 const START: &str = r#"
 mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /var/tmp; mkdir /run/frr
-{ cat /etc/group; echo frrvty:x:0:root; } | tac >/run/group; mount --bind /run/group /etc/group
+{ echo frrvty:x:0:root; cat /etc/group; } >/run/group; mount --bind /run/group /etc/group
 export LD_LIBRARY_PATH=$(echo usr/lib/*-linux-gnu usr/lib/*-linux-gnu/frr | tr ' ' :)
 printf %s "$1" >/run/bgpd.conf; printf %s "$2" >/run/zebra.conf
 usr/lib/frr/zebra -u root -g root -P 0 -f /run/zebra.conf --v6-rr-semantics -d

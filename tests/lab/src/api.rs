@@ -77,6 +77,10 @@ pub fn field_manager() -> String {
 pub fn kubectl_command(lab: &Lab) -> Command {
     let mut kubectl = command(&lab.kube_program("kubectl").to_string_lossy(), [""; 0]);
     kubectl.env("KUBECONFIG", lab.kubeconfig()).envs(LAZY_GO_COLLECTOR);
+    if crate::uml::is_inside() {
+        // The machine's files cannot be opened again once they are deleted, as `weir` has kubectl do with its input.
+        kubectl.env("TMPDIR", "/tmp");
+    }
     // Cache discovery per lab, so that a new cluster at the same address does not see stale kinds.
     kubectl.env("KUBECACHEDIR", lab.path("run/kubectl-cache"));
     kubectl.env("KUBE_OVN_NS", crate::install::namespace(lab));
