@@ -3,8 +3,8 @@
 
 ARG BASE_IMAGE=docker.io/library/debian:trixie-slim
 # Its glibc must not be newer than the base image's.
-ARG RUST_IMAGE=docker.io/library/rust:1.95-slim-trixie
-ARG GO_IMAGE=docker.io/library/golang:1.26-trixie
+ARG RUST_IMAGE=docker.io/library/rust:1.100-slim-trixie
+ARG GO_IMAGE=docker.io/library/golang:1.27-trixie
 # The stage that provides the programs: `compiled`, or `prebuilt` to take them from bin/ in the context.
 ARG PROGRAMS=compiled
 

@@ -29,7 +29,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: rustup default 1.95
+      - run: rustup default 1.100
       - name: Build and push the images
         run: |
           image=ghcr.io/${GITHUB_REPOSITORY,,}:$GITHUB_REF_NAME-$ARCH
@@ -49,7 +49,7 @@ jobs:
     runs-on: macos-15
     steps:
       - uses: actions/checkout@v4
-      - run: rustup default 1.95
+      - run: rustup default 1.100
       - name: Build the CLI
         run: |
           mkdir dist

@@ -43,8 +43,6 @@ fn start(flags: &Flags) -> Result<ExitCode, String> {
 
     let settings = Settings::new(flags, env).map_err(|error| error.to_string())?;
 
-    // Fails only if a provider is already installed.
-    let _ = rustls::crypto::ring::default_provider().install_default();
     // At least two threads, so that Lease renewal never waits behind another task.
     let threads = std::thread::available_parallelism().map_or(2, usize::from).clamp(2, 4);
     let runtime = tokio::runtime::Builder::new_multi_thread()

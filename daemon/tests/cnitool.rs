@@ -17,9 +17,7 @@ use crate::support::{MTU, addresses, new_namespace, path_of, routed_pod};
 
 /// The executable that `cargo` builds beside this test's programs.
 fn executable() -> PathBuf {
-    let tests = std::env::current_exe().unwrap();
-    let folder = tests.parent().and_then(Path::parent).unwrap();
-    let executable = folder.join("kube-ovn");
+    let executable = Path::new(env!("CARGO_BIN_EXE_kube-ovn-daemon")).with_file_name("kube-ovn");
     assert!(executable.exists(), "the CNI executable is missing; run `make build`");
     executable
 }

@@ -49,6 +49,44 @@ async fn one_request_makes_a_pair_across_namespaces() {
 }
 
 #[tokio::test]
+async fn a_link_is_found_by_its_alternative_name() {
+    let host = Netlink::in_namespace(&new_namespace()).await.unwrap();
+    pair(&host, &new_namespace()).await;
+    let link = host.require_link("host-end").await.unwrap();
+
+    host.add_altname(link.index, "uplink").await.unwrap();
+    assert_eq!(host.link("uplink").await.unwrap().map(|found| found.name), Some(link.name));
+
+    host.delete_altname(link.index, "uplink").await.unwrap();
+    assert_eq!(host.link("uplink").await.unwrap(), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_of_links_is_whole_while_others_are_added() {
+    async fn add_pairs(netlink: &Netlink, prefix: &str) {
+        for number in 0..100 {
+            let (name, peer) = (format!("{prefix}{number}a"), format!("{prefix}{number}b"));
+            let veth = Veth { name: &name, peer: &peer, peer_mac: None, peer_namespace: None, mtu: None };
+            netlink.add_veth_down(&veth).await.unwrap();
+        }
+    }
+
+    let here = new_namespace();
+    let reader = Netlink::in_namespace(&here).await.unwrap();
+    let writer = Netlink::in_namespace(&here).await.unwrap();
+    add_pairs(&writer, "old").await;
+
+    let adding = tokio::spawn(async move { add_pairs(&writer, "new").await });
+    loop {
+        let links = reader.links().await.unwrap();
+        assert_eq!(links.iter().filter(|link| link.name.starts_with("old")).count(), 200);
+        if adding.is_finished() {
+            break adding.await.unwrap();
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_cached_path_mtu_is_not_a_route() {
     let (here, there) = (new_namespace(), new_namespace());
     let host = Netlink::in_namespace(&here).await.unwrap();

@@ -202,6 +202,7 @@ impl Credentials {
             }
             None => None,
         };
+        #[expect(deprecated, reason = "ring lacks post-quantum key exchange")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let verifier = verify::Chain::new(roots, server_name.clone(), &provider);
         let builder = ClientConfig::builder_with_provider(provider)

@@ -8,7 +8,7 @@ use ovsdb::testing::real::{Cluster, Server};
 use ovsdb::testing::{Database, MemoryServer, Model};
 use ovsdb::{Endpoint, Schema};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value as Json, json};
 
 use crate::wire::requests::{DATABASE, Requests, schema};

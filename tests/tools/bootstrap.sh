@@ -6,10 +6,7 @@ set -euo pipefail
 missing=()
 command -v cc >/dev/null || missing+=(gcc libc6-dev)
 command -v git >/dev/null || missing+=(git)
-if [ "${1:-}" = lint ]; then
-  command -v shellcheck >/dev/null || missing+=(shellcheck)
-  command -v npm >/dev/null || missing+=(nodejs npm)
-fi
+[ "${1:-}" != lint ] || command -v shellcheck >/dev/null || missing+=(shellcheck)
 command -v python3 >/dev/null || missing+=(python3-minimal)
 [ -e /etc/ssl/certs/ca-certificates.crt ] || missing+=(ca-certificates)
 [ "${1:-}" != bench ] || dpkg --status libjemalloc2 &>/dev/null || missing+=(libjemalloc2)
@@ -25,7 +22,7 @@ for_lab=
 [[ ${1:-} != @(lab|bench) ]] || for_lab=yes
 for tool in cargo ${for_lab:+go}; do
   if ! command -v "$tool" >/dev/null; then
-    echo "bootstrap: $tool is not on the PATH; install it first (Rust by rustup, Go from your distribution or its archive)" >&2
+    echo "bootstrap: $tool is not on the PATH; install it first (Rust by rustup, Go from its archive)" >&2
     exit 1
   fi
 done
@@ -34,6 +31,10 @@ if [ -n "$for_lab" ] && [ "$(id -u)" != 0 ]; then
   exit 1
 fi
 [ "${1:-}" = lint ] || exit 0
+if ! command -v npm >/dev/null; then
+  echo "bootstrap: the linters of the web page need Node.js 26 and npm on the PATH; Debian 12's are too old" >&2
+  exit 1
+fi
 for component in fmt clippy; do
   cargo "$component" --version >/dev/null 2>&1 || rustup component add "${component/fmt/rustfmt}"
 done

@@ -19,9 +19,13 @@ sources() {
 copy_build() {
   rm -rf "$2"
   mkdir -p "$2"
-  cp -a --reflink=auto "$1/.fingerprint" "$1/build" "$2"
-  # The compiler replaces these files instead of rewriting them, so links are safe.
-  cp -al "$1/deps" "$2" 2>/dev/null || cp -a --reflink=auto "$1/deps" "$2"
+  cp -al "$1/build" "$2" 2>/dev/null || cp -a --reflink=auto "$1/build" "$2"
+
+  # The compiler replaces libraries and programs, so links to them are safe. Other files are rewritten in place.
+  local to
+  to=$(realpath "$2")
+  (cd "$1" && find build -type f ! -name '*.rlib' ! -name '*.rmeta' ! -executable -print0 |
+    xargs -0 -r cp -a --parents --remove-destination --target-directory "$to")
 }
 
 restore_times() {
@@ -51,7 +55,7 @@ save)
   # Waits for a running Cargo.
   exec 8>>target/debug/.cargo-lock
   flock 8
-  key=$(find target/debug/.fingerprint -type f -printf '%p %T@\n' | sort | sha256sum)
+  key=$(find target/debug/build -path '*/fingerprint/*' -type f -printf '%p %T@\n' | sort | sha256sum)
   [ "$key" != "$(cat "$cache/key" 2>/dev/null)" ] || exit 0
 
   rm -rf "$cache/key" "$cache/sources"

@@ -86,7 +86,7 @@ pub(crate) fn run(cluster: &Cluster, action: &Action) -> Result<ExitCode> {
 /// Rejects files that would lock the components out.
 fn check(files: &Files) -> Result<()> {
     let parse = |pem: &str| CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(runtime::serve::crypto_provider());
     let mut roots = rustls::RootCertStore::empty();
     ensure!(roots.add_parsable_certificates(parse(&files.cacert)?).0 > 0, "--cacert has no PEM certificate");
     let chain = parse(&files.cert)?;

@@ -102,7 +102,7 @@ impl<'a> Builder<'a> {
     fn documents(&mut self) -> Result<()> {
         loop {
             match self.next()? {
-                Event::StreamEnd => return Ok(()),
+                Event::StreamEnd { .. } => return Ok(()),
                 event if event.is_node() => {
                     let document = self.node(event)?;
                     if !document.is_null() {
@@ -133,10 +133,10 @@ impl<'a> Builder<'a> {
         let anchor = event.anchor_id();
 
         let value = match event {
-            Event::Scalar(text, style, _, tag) => self.scalar(&text, style, tag.as_deref())?,
-            Event::SequenceStart(..) => self.list()?,
-            Event::MappingStart(..) => self.map()?,
-            Event::Alias(id) => self.alias(id)?,
+            Event::Scalar { value, style, tag, .. } => self.scalar(&value, style, tag.as_deref())?,
+            Event::SequenceStart { .. } => self.list()?,
+            Event::MappingStart { .. } => self.map()?,
+            Event::Alias { anchor_id, .. } => self.alias(anchor_id)?,
             _ => bail!("invalid YAML: expected a value"),
         };
 
@@ -152,7 +152,7 @@ impl<'a> Builder<'a> {
         self.charge(Size { nodes: 1, bytes: text.len() })?;
 
         Ok(match tag.map(Tag::core_suffix) {
-            None if style == ScalarStyle::Plain => scalar::resolve(text)
+            None if matches!(style, ScalarStyle::Plain { .. }) => scalar::resolve(text)
                 .filter(|value| value.is_null() || !(self.is_text)(&self.path))
                 .unwrap_or_else(|| text.into()),
             Some(Some(kind @ ("null" | "bool" | "int" | "float"))) => {
@@ -168,7 +168,7 @@ impl<'a> Builder<'a> {
         let mut items = Vec::new();
         loop {
             match self.next()? {
-                Event::SequenceEnd => return Ok(items.into()),
+                Event::SequenceEnd { .. } => return Ok(items.into()),
                 event => items.push(self.child(Step::Item, event)?),
             }
         }
@@ -182,8 +182,10 @@ impl<'a> Builder<'a> {
         let mut written = HashSet::new();
         loop {
             match self.next()? {
-                Event::MappingEnd => return Ok(map.into()),
-                Event::Scalar(text, ScalarStyle::Plain, ..) if text == "<<" => map.extend(self.merged()?),
+                Event::MappingEnd { .. } => return Ok(map.into()),
+                Event::Scalar { value, style: ScalarStyle::Plain { .. }, .. } if value == "<<" => {
+                    map.extend(self.merged()?)
+                }
                 event => {
                     let key = self.key(event)?;
                     if !written.insert(key.clone()) {

@@ -35,8 +35,7 @@ fn executable() -> PathBuf {
     if let Some(path) = std::env::var_os("WEIR_BENCH_PLUGIN") {
         return path.into();
     }
-    let tests = std::env::current_exe().unwrap();
-    let folder = tests.parent().and_then(Path::parent).unwrap();
+    let folder = Path::new(env!("CARGO_BIN_EXE_kube-ovn-daemon")).parent().unwrap();
     let release = (folder.file_name().unwrap() == "release").then_some("--release");
     let built =
         Command::new(env!("CARGO")).args(["build", "-q", "-p", "cni"]).args(release).status().unwrap();

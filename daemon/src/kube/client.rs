@@ -32,8 +32,6 @@ const TIMEOUTS: Timeouts = Timeouts {
 /// # Errors
 /// If no usable configuration is found.
 pub async fn client(kubeconfig: &str, metrics: Arc<Metrics>) -> anyhow::Result<Client> {
-    // Fails only if a provider is already installed.
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let config = load_config(kubeconfig).await?;
     Ok(runtime::kube::connect(&config, TIMEOUTS, |inner| Paced::new(Metered { inner, metrics }))?)
 }

@@ -53,7 +53,7 @@ pub(super) async fn keep(
             Ok(()) = paused.changed() => {}
         }
         let Some(replica) = current.as_ref().filter(|_| !in_flight) else { continue };
-        let operations = plan(replica, Some(&targets).filter(|_| !*paused.borrow()));
+        let operations = plan(replica, (!*paused.borrow()).then_some(&targets));
         in_flight = !operations.is_empty();
         if in_flight {
             session.submit(0, operations);

@@ -62,7 +62,7 @@ async fn network_manager_releases_a_nic_and_gets_it_back(
     let before = on("eth1");
 
     let address = format!("unix:path={}/dbus/system_bus_socket", run.path().display());
-    let bus = zbus::connection::Builder::address(address.as_str()).unwrap().build().await.unwrap();
+    let bus = zbus::connection::Builder::address(address.as_str()).build().await.unwrap();
     let (agent, feed, cancel) = (Reconciler::new(&node), changes(&node).await, CancellationToken::new());
     agent.put(ProviderNetworkView {
         name: "net1".into(),

@@ -15,7 +15,7 @@ use ovsdb::{
 };
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// Longest that a test waits for something that must happen.
 pub const PATIENCE: Duration = Duration::from_secs(30);

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
@@ -22,7 +21,7 @@ use super::tls::Renewed;
 /// # Errors
 /// If the text has no usable authority.
 pub fn front_proxy_config(authorities: &str, names: Vec<String>) -> io::Result<Arc<ServerConfig>> {
-    let (provider, mut roots) = (Arc::new(default_provider()), RootCertStore::empty());
+    let (provider, mut roots) = (Arc::new(super::crypto_provider()), RootCertStore::empty());
     roots.add_parsable_certificates(CertificateDer::pem_slice_iter(authorities.as_bytes()).flatten());
     let inner = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone()).build();
     let verifier = Named { inner: inner.map_err(io::Error::other)?, names };

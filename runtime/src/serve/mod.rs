@@ -39,7 +39,7 @@ pub use http::http;
 pub use metrics::hide_names;
 pub use slots::{Slot, Slots};
 pub use tenants::Tenants;
-pub use tls::{Terms, pinned_server_config, server_config};
+pub use tls::{Terms, crypto_provider, pinned_server_config, server_config};
 
 /// The timeout for the TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);

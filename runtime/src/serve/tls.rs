@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use rcgen::{CertificateParams, DnType, KeyPair};
 use rustls::crypto::CryptoProvider;
-use rustls::crypto::ring::{default_provider, sign};
+use rustls::crypto::ring::sign;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
@@ -54,12 +54,18 @@ pub fn server_config(terms: Terms<'_>, name: &str) -> io::Result<Arc<ServerConfi
 pub fn pinned_server_config(names: &[String]) -> io::Result<(Arc<ServerConfig>, String)> {
     let generated = rcgen::generate_simple_self_signed(names).map_err(io::Error::other)?;
     let key = PrivateKeyDer::Pkcs8(generated.signing_key.serialize_der().into());
-    let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+    let config = ServerConfig::builder_with_provider(Arc::new(crypto_provider()))
         .with_safe_default_protocol_versions()
         .and_then(|builder| {
             builder.with_no_client_auth().with_single_cert(vec![generated.cert.der().clone()], key)
         });
     Ok((Arc::new(config.map_err(io::Error::other)?), generated.cert.pem()))
+}
+
+/// The algorithms of all TLS connections.
+#[expect(deprecated, reason = "ring lacks post-quantum key exchange")]
+pub fn crypto_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
 }
 
 /// Maps a version name to Go's number for it. Versions before 1.2 are accepted but never offered.
@@ -87,7 +93,7 @@ fn versions(min: &str, max: &str) -> Result<Vec<&'static SupportedProtocolVersio
 
 /// As in Go, the list restricts only TLS 1.2; TLS 1.3 suites are always enabled.
 fn provider(names: &[String]) -> Result<CryptoProvider, String> {
-    let mut provider = default_provider();
+    let mut provider = crypto_provider();
     let names: Vec<&str> = names.iter().map(|name| name.trim()).filter(|name| !name.is_empty()).collect();
     if names.is_empty() {
         return Ok(provider);

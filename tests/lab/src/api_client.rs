@@ -82,6 +82,7 @@ fn agent(lab: &Lab) -> Result<Agent> {
     }
 
     let key = PrivateKey::from_pem(&read("admin.key")?)?;
+    #[expect(deprecated, reason = "ring lacks post-quantum key exchange")]
     let tls = TlsConfig::builder()
         .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .root_certs(RootCerts::new_with_certs(&[Certificate::from_pem(&read("ca.crt")?)?]))

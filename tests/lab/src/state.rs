@@ -253,8 +253,8 @@ fn lab_program() -> Result<PathBuf> {
     if own.file_name().is_some_and(|name| name == "lab") {
         return Ok(own);
     }
-    // target/PROFILE/deps/e2e-1234 -> target/PROFILE/lab
-    let beside = own.ancestors().skip(1).take(2).map(|folder| folder.join("lab")).find(|path| path.is_file());
+    // target/PROFILE/build/e2e/HASH/out/e2e-HASH -> target/PROFILE/lab
+    let beside = own.ancestors().skip(1).map(|folder| folder.join("lab")).find(|path| path.is_file());
     beside.context("the lab program is not built: cargo build -p lab (or set WEIR_LAB_PROGRAM)")
 }
 

@@ -67,7 +67,7 @@ fn last_warning(cluster: &Cluster, port: &Port) -> Option<String> {
 
 /// A node sends to the pod network through `ovn0`, and everything else through its own interfaces.
 pub(super) fn bypasses_ovn(cluster: &Cluster, packet: &Packet<'_>) -> Option<String> {
-    let node = Some(&packet.source.node).filter(|_| packet.source.kind == "Node")?;
+    let node = (packet.source.kind == "Node").then_some(&packet.source.node)?;
     let route = Switch::on(cluster, node).ok()?.run(&["ip", "route", "get", &packet.to.to_string()]).ok()?;
     let device = super::logical::between(&route, " dev ", " ").filter(|device| *device != "ovn0")?;
     Some(format!("unknown: node {node} sends this through {device}, so it does not enter OVN there"))

@@ -21,7 +21,7 @@ const SUFFIX: &str = "-clusterset";
 const MAX_SERVICE_NAME: usize = 63;
 
 fn digest(text: &str) -> String {
-    format!("{:.12x}", Sha256::digest(text))
+    hex::encode(&Sha256::digest(text)[..6])
 }
 
 /// The Service that holds an import's addresses.

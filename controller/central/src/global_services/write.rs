@@ -123,7 +123,7 @@ impl Writer {
                 reason: "ImportFailed".into(),
                 note: Some(format!("{message:.500}")),
                 // The recorder would count events with the same action as repetitions of the first.
-                action: format!("Import-{:.8x}", Sha256::digest(message)),
+                action: format!("Import-{}", hex::encode(&Sha256::digest(message)[..4])),
                 secondary: None,
             };
             // The log has it in any case.

@@ -224,7 +224,7 @@ impl Model {
         match random.random_range(0..6) {
             0 | 1 => {
                 let count = *[1, 3, 3, 5].choose(random).unwrap();
-                self.members = HOSTS.choose_multiple(random, count).copied().map(ip).collect();
+                self.members = HOSTS.sample(random, count).copied().map(ip).collect();
                 for host in HOSTS {
                     match self.members.contains(&ip(host)) {
                         true => self.host(host).pod = true,

@@ -206,7 +206,7 @@ mod tests {
     }
 
     fn nodes(all: &[(&str, &str)]) -> Nodes {
-        let chassis = |text: &str| Some(Arc::from(text)).filter(|_| !text.is_empty());
+        let chassis = |text: &str| (!text.is_empty()).then(|| Arc::from(text));
         all.iter()
             .map(|(name, id)| {
                 ((*name).into(), NodeChassis { uid: "u".into(), chassis: chassis(id), join: "".into() })

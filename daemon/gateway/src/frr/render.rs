@@ -86,7 +86,7 @@ fn export(routing: &Routing, peering: &Peering) -> Vec<String> {
             IpAddr::V4(ip) => Some(format!(" set ip next-hop {ip}")),
             IpAddr::V6(ip) if !ip.is_unicast_link_local() => Some(format!(" set ipv6 next-hop global {ip}")),
             // A neighbor on the link would otherwise get the pod's own, and prefer it.
-            IpAddr::V6(ip) => Some(format!(" set ipv6 next-hop local {ip}")).filter(|_| peering.ttl == 1),
+            IpAddr::V6(ip) => (peering.ttl == 1).then(|| format!(" set ipv6 next-hop local {ip}")),
         }));
         lines.push("exit".into());
     }

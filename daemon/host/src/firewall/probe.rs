@@ -7,8 +7,8 @@ use std::fs::File;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Read, Seek};
 
+use libc::NETLINK_NETFILTER;
 use rtnetlink::sys::Socket;
-use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
 use super::ipset::is_managed;
 use crate::netlink::wire::{DONE, ERROR, attributes, messages, put_attribute, put_message};
@@ -54,9 +54,9 @@ impl Probe {
     /// # Errors
     /// If a socket cannot be opened.
     pub fn open(legacy: bool) -> io::Result<Self> {
-        let mut sets = Socket::new(NETLINK_NETFILTER)?;
+        let sets = Socket::new(NETLINK_NETFILTER)?;
         sets.bind_auto()?;
-        sets.set_non_blocking(true)?;
+        sets.set_nonblocking(true)?;
         let mut tables = Vec::new();
         for (ipv6, names) in [(false, "ip_tables_names"), (true, "ip6_tables_names")] {
             if !legacy {
@@ -140,17 +140,14 @@ impl Probe {
         }
         let mut request = Vec::new();
         put_message(&mut request, LIST, DUMP, &body);
-        let mut buffer = Vec::with_capacity(CHUNK);
+        let mut buffer = vec![0; CHUNK];
         // Drain what a failed dump may have left.
-        while self.sets.recv(&mut buffer, 0).is_ok() {
-            buffer.clear();
-        }
+        while self.sets.recv(&mut buffer, 0).is_ok() {}
         self.sets.send(&request, 0)?;
         loop {
-            buffer.clear();
             // The kernel has replied by the time `send` returns, so this does not block.
-            self.sets.recv(&mut buffer, 0)?;
-            for message in messages(&buffer) {
+            let length = self.sets.recv(&mut buffer, 0)?;
+            for message in messages(&buffer[..length]) {
                 match message.kind {
                     DONE => return Ok(()),
                     ERROR => {

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 use rtnetlink::packet_route::address::{
-    AddressAttribute, AddressFlags, AddressMessage, AddressScope, CacheInfo,
+    AddressAttribute, AddressCacheInfo, AddressFlags, AddressMessage, AddressScope,
 };
 
 use super::{Error, Netlink, Result};
@@ -37,7 +37,7 @@ impl Address {
     pub(super) fn from_message(message: &AddressMessage) -> Option<Self> {
         let (mut address, mut local, mut label) = (None, None, None);
         let mut flags = AddressFlags::from_bits_retain(u32::from(message.header.flags.bits()));
-        let mut cache: Option<CacheInfo> = None;
+        let mut cache: Option<AddressCacheInfo> = None;
         for attribute in &message.attributes {
             match attribute {
                 AddressAttribute::Address(ip) => address = Some(*ip),
@@ -56,7 +56,7 @@ impl Address {
             peer: address.filter(|address| *address != ip),
             link_scope: !matches!(message.header.scope, AddressScope::Universe | AddressScope::Site),
             tentative: flags.contains(AddressFlags::Tentative),
-            duplicate: flags.contains(AddressFlags::Dadfailed),
+            duplicate: flags.contains(AddressFlags::DadFailed),
             permanent: flags.contains(AddressFlags::Permanent) || forever,
             secondary: flags.contains(AddressFlags::Secondary),
             label,
@@ -70,14 +70,7 @@ impl Netlink {
     /// # Errors
     /// If the netlink request fails.
     pub async fn addresses(&self, index: Option<u32>) -> Result<Vec<Address>> {
-        let request = move |handle: rtnetlink::Handle| {
-            let request = handle.address().get();
-            match index {
-                Some(index) => request.set_link_index_filter(index).execute(),
-                None => request.execute(),
-            }
-        };
-        // Without strict checking the kernel ignores the filter.
+        let request = |handle: rtnetlink::Handle| handle.address().dump().execute();
         let read = move |message: AddressMessage| {
             let wanted = index.is_none_or(|index| index == message.header.index);
             wanted.then(|| Address::from_message(&message)).flatten()
@@ -91,10 +84,10 @@ impl Netlink {
     /// # Errors
     /// If the link is missing or the netlink request fails.
     pub async fn add_address(&self, index: u32, net: IpNet, no_dad: bool) -> Result<()> {
-        let mut request = self.handle.address().add(index, net.addr(), net.prefix_len());
+        let mut request = self.handle.address().add_ip(index, net.addr(), net.prefix_len());
         if no_dad && net.addr().is_ipv6() {
             let message = request.message_mut();
-            message.attributes.push(AddressAttribute::Flags(AddressFlags::Nodad));
+            message.attributes.push(AddressAttribute::Flags(AddressFlags::NoDad));
         }
         match request.execute().await {
             Ok(()) => {
@@ -113,10 +106,7 @@ impl Netlink {
     /// # Errors
     /// Any other netlink error.
     pub async fn delete_address(&self, index: u32, net: IpNet) -> Result<()> {
-        let request = self.handle.address().add(index, net.addr(), net.prefix_len());
-        let mut request = request;
-        let message = request.message_mut().clone();
-        match self.handle.address().del(message).execute().await {
+        match self.handle.address().del_ip(index, net.addr(), net.prefix_len()).execute().await {
             Ok(()) => {
                 failpoint::done("remove address").await;
                 Ok(())

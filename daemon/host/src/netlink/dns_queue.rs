@@ -5,8 +5,8 @@
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 
+use libc::NETLINK_NETFILTER;
 use rtnetlink::sys::Socket;
-use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
 use super::owned_table::{
     self, Chain, EQUAL, OUTPUT, PREROUTING, PROTOCOL, REGISTER, TRANSPORT, attribute, expression, header,
@@ -74,7 +74,7 @@ impl DnsQueue {
     /// # Errors
     /// If the kernel lacks `nfnetlink_queue`, or both `nft_queue` and `xt_NFQUEUE`.
     pub fn open() -> io::Result<Self> {
-        let mut socket = Socket::new(NETLINK_NETFILTER)?;
+        let socket = Socket::new(NETLINK_NETFILTER)?;
         socket.bind_auto()?;
         socket.set_no_enobufs(true)?;
 
@@ -98,12 +98,11 @@ impl DnsQueue {
     /// # Errors
     /// `WouldBlock` if there is none.
     pub fn receive(&self) -> io::Result<QueuedPacket> {
-        let mut buffer = Vec::with_capacity(MAX_MESSAGE);
+        let mut buffer = vec![0; MAX_MESSAGE];
         loop {
-            buffer.clear();
-            self.socket.recv(&mut buffer, libc::MSG_DONTWAIT)?;
+            let length = self.socket.recv(&mut buffer, libc::MSG_DONTWAIT)?;
             // Other messages are errors for the verdicts of packets that the kernel has flushed.
-            if let Some(packet) = queue_messages::packet(&buffer) {
+            if let Some(packet) = queue_messages::packet(&buffer[..length]) {
                 return Ok(packet);
             }
         }

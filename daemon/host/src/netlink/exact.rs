@@ -12,7 +12,8 @@ use netlink_packet_core::{Emitable, Nla, Parseable};
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressFlags, AddressHeaderFlags, AddressMessage};
 use rtnetlink::packet_route::route::{
-    RouteAttribute, RouteFlags, RouteMessage, RouteNextHop, RouteNextHopFlags, RouteType,
+    RouteAttribute, RouteFlags, RouteMessage, RouteNextHop, RouteNextHopAttribute, RouteNextHopFlags,
+    RouteType,
 };
 use serde::{Deserialize, Serialize};
 
@@ -54,19 +55,14 @@ struct Written {
 }
 
 fn hex(message: &impl Emitable) -> String {
-    let mut bytes = vec![0; message.buffer_len()];
-    message.emit(&mut bytes);
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    let mut bytes = Vec::new();
+    // The message has come from the kernel or the journal in this encoding, so it fits.
+    let _ = message.emit(&mut bytes);
+    hex::encode(bytes)
 }
 
 fn unhex(text: &str) -> std::result::Result<Vec<u8>, String> {
-    let digits = text.as_bytes().chunks(2);
-    digits
-        .map(|pair| {
-            let pair = std::str::from_utf8(pair).map_err(|error| error.to_string())?;
-            u8::from_str_radix(pair, 16).map_err(|error| format!("{pair:?}: {error}"))
-        })
-        .collect()
+    hex::decode(text).map_err(|error| error.to_string())
 }
 
 impl From<ExactAddress> for Written {
@@ -105,11 +101,11 @@ impl TryFrom<Written> for ExactRoute {
 
 /// The address flags that are configuration rather than state.
 fn chosen() -> AddressFlags {
-    AddressFlags::Noprefixroute
-        | AddressFlags::Nodad
-        | AddressFlags::Mcautojoin
-        | AddressFlags::Homeaddress
-        | AddressFlags::Managetempaddr
+    AddressFlags::NoPrefixRoute
+        | AddressFlags::NoDad
+        | AddressFlags::McAutoJoin
+        | AddressFlags::HomeAddress
+        | AddressFlags::ManageTempAddr
 }
 
 impl ExactAddress {
@@ -172,9 +168,9 @@ impl ExactAddress {
         self.with(link, placed, |flags| {
             if self.is_ipv6() {
                 // The node already owns the address, so skip duplicate address detection.
-                *flags |= AddressFlags::Nodad;
+                *flags |= AddressFlags::NoDad;
                 if placed == Placed::Elsewhere {
-                    *flags |= AddressFlags::Noprefixroute;
+                    *flags |= AddressFlags::NoPrefixRoute;
                 }
             }
         })
@@ -213,6 +209,19 @@ impl std::fmt::Display for ExactRoute {
     }
 }
 
+/// What an attribute of a next hop is called in a plain route.
+fn route_attribute(attribute: RouteNextHopAttribute) -> Option<RouteAttribute> {
+    Some(match attribute {
+        RouteNextHopAttribute::Gateway(address) => RouteAttribute::Gateway(address),
+        RouteNextHopAttribute::Via(address) => RouteAttribute::Via(address),
+        RouteNextHopAttribute::EncapType(kind) => RouteAttribute::EncapType(kind),
+        RouteNextHopAttribute::Encap(tunnel) => RouteAttribute::Encap(tunnel),
+        RouteNextHopAttribute::Other(other) => RouteAttribute::Other(other),
+        // The others belong to IPv4 and MPLS.
+        _ => return None,
+    })
+}
+
 /// Turns a multipath route with a single remaining hop into a plain route.
 fn flatten(message: &mut RouteMessage) {
     let hop = message.attributes.iter_mut().find_map(|attribute| match attribute {
@@ -221,10 +230,10 @@ fn flatten(message: &mut RouteMessage) {
     });
     let Some(hop) = hop else { return };
     message.attributes.retain(|attribute| !matches!(attribute, RouteAttribute::MultiPath(_)));
-    message.attributes.extend(hop.attributes);
+    message.attributes.extend(hop.attributes.into_iter().filter_map(route_attribute));
     message.attributes.push(RouteAttribute::Oif(hop.interface_index));
-    if hop.flags.contains(RouteNextHopFlags::Onlink) {
-        message.header.flags |= RouteFlags::Onlink;
+    if hop.flags.contains(RouteNextHopFlags::OnLink) {
+        message.header.flags |= RouteFlags::OnLink;
     }
 }
 
@@ -241,7 +250,7 @@ impl ExactRoute {
             return None;
         }
         let mut message = message.clone();
-        message.header.flags &= RouteFlags::Onlink;
+        message.header.flags &= RouteFlags::OnLink;
         let ipv6 = message.header.address_family == AddressFamily::Inet6;
         let (mut leaves, mut others) = (false, BTreeMap::new());
         message.attributes.retain_mut(|attribute| match attribute {
@@ -256,7 +265,7 @@ impl ExactRoute {
                 // In IPv6 each hop is a separate route.
                 hops.retain(|hop| !ipv6 || hop.interface_index == link);
                 for hop in hops {
-                    hop.flags &= RouteNextHopFlags::Onlink;
+                    hop.flags &= RouteNextHopFlags::OnLink;
                     if hop.interface_index == link {
                         hop.interface_index = 0;
                     } else if let Some(name) = names.get(&hop.interface_index) {
@@ -271,7 +280,7 @@ impl ExactRoute {
             flatten(&mut message);
         }
         // The kernel's order depends on how the route came to be.
-        message.attributes.sort_by_key(Nla::kind);
+        message.attributes.sort_by_key(Nla::kind_bare);
         leaves.then_some(Self { message, others })
     }
 

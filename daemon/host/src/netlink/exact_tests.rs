@@ -14,12 +14,12 @@ fn an_address_keeps_its_configuration_and_drops_transient_state() {
     assert_eq!((written(&v4), written(&v6)), (v4.clone(), v6.clone()));
     let home = v4.on(NIC, Placed::AsItWas);
     assert!(home.attributes.contains(&AddressAttribute::Label("eth1:1".into())));
-    assert!(home.attributes.contains(&AddressAttribute::Flags(AddressFlags::Noprefixroute)));
+    assert!(home.attributes.contains(&AddressAttribute::Flags(AddressFlags::NoPrefixRoute)));
     assert!(!home.attributes.iter().any(|attribute| matches!(attribute, AddressAttribute::CacheInfo(_))));
     let away = v6.on(9, Placed::Elsewhere);
     assert_eq!(away.header.index, 9);
     assert!(!away.attributes.iter().any(|attribute| matches!(attribute, AddressAttribute::Label(_))));
-    let flags = AddressFlags::Noprefixroute | AddressFlags::Nodad;
+    let flags = AddressFlags::NoPrefixRoute | AddressFlags::NoDad;
     assert!(away.attributes.contains(&AddressAttribute::Flags(flags)), "{away:?}");
 }
 
@@ -55,7 +55,7 @@ fn a_route_is_independent_of_its_link() {
 fn only_the_hop_on_the_moved_link_changes() {
     let hop = |link, gateway: &str| {
         let builder = rtnetlink::RouteNextHopBuilder::new_ipv4();
-        builder.interface(link).via(gateway.parse::<IpAddr>().unwrap()).unwrap().build()
+        builder.interface(link).via(gateway.parse::<IpAddr>().unwrap()).build()
     };
     let mut message = route_message("10.5.0.0/16", None, 4);
     message.attributes.retain(|attribute| !matches!(attribute, RouteAttribute::Oif(_)));
@@ -79,7 +79,7 @@ fn only_the_hop_on_the_moved_link_changes() {
 fn an_ipv6_multipath_hop_equals_the_plain_route() {
     let hop = |link| {
         let builder = rtnetlink::RouteNextHopBuilder::new_ipv6().interface(link);
-        builder.via("fd09::1".parse::<IpAddr>().unwrap()).unwrap().build()
+        builder.via("fd09::1".parse::<IpAddr>().unwrap()).build()
     };
     let names = BTreeMap::from([(NIC, "eth1".to_owned()), (8, "br-net1".to_owned())]);
     let plain = ExactRoute::of(&route_message("::/0", Some("fd09::1"), 4), NIC, &names).unwrap();

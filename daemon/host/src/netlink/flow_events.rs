@@ -1,7 +1,7 @@
 //! The starts and ends of tracked connections.
 
+use libc::NETLINK_NETFILTER;
 use nix::sys::socket::{setsockopt, sockopt};
-use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 use rtnetlink::sys::{Socket, SocketAddr};
 
 use super::netfilter::{DELETE_FLOW, ID, attribute};
@@ -67,12 +67,12 @@ impl FlowEvents {
     /// Without `CAP_NET_ADMIN`.
     pub fn open() -> Result<Self> {
         let subscribe = || {
-            let mut socket = Socket::new(NETLINK_NETFILTER)?;
+            let socket = Socket::new(NETLINK_NETFILTER)?;
             socket.bind(&SocketAddr::new(0, GROUPS))?;
             // In a user namespace, the system's limit applies.
             setsockopt(&socket, sockopt::RcvBufForce, &BUFFER)
                 .or_else(|_| setsockopt(&socket, sockopt::RcvBuf, &BUFFER))?;
-            Ok(Self { socket, buffer: Vec::with_capacity(1 << 16) })
+            Ok(Self { socket, buffer: vec![0; 1 << 16] })
         };
         subscribe().map_err(|source| Error::io("subscribe to conntrack events", source))
     }
@@ -82,13 +82,12 @@ impl FlowEvents {
     /// # Errors
     /// If the socket fails.
     pub fn receive(&mut self) -> Result<Option<Vec<FlowEvent>>> {
-        self.buffer.clear();
         match self.socket.recv(&mut self.buffer, 0) {
             Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => Ok(None),
             Err(error) => Err(Error::io("read conntrack events", error)),
-            Ok(_) => {
-                let events =
-                    messages(&self.buffer).filter_map(|it| FlowEvent::parse(it.kind, it.body.get(4..)?));
+            Ok(length) => {
+                let events = messages(&self.buffer[..length])
+                    .filter_map(|it| FlowEvent::parse(it.kind, it.body.get(4..)?));
                 Ok(Some(events.collect()))
             }
         }

@@ -7,7 +7,7 @@
 
 use std::io;
 
-use rtnetlink::sys::protocols::{NETLINK_NETFILTER, NETLINK_ROUTE};
+use libc::{NETLINK_NETFILTER, NETLINK_ROUTE};
 use rtnetlink::sys::{AsyncSocket, AsyncSocketExt, TokioSocket};
 
 use super::monitor::Change;
@@ -53,14 +53,13 @@ impl Hints {
     pub fn open_on(runtime: &tokio::runtime::Handle) -> io::Result<Self> {
         let _guard = runtime.enter();
         let open = |protocol, groups: &[u32]| {
-            let mut socket = TokioSocket::new(protocol)?;
-            socket.socket_mut().bind_auto()?;
+            let socket = TokioSocket::new(protocol)?;
+            socket.socket_ref().bind_auto()?;
             for group in groups {
                 socket.socket_ref().add_membership(*group)?;
             }
             // Best effort: an overflow is reported as a change.
-            let _ =
-                socket.socket_ref().set_rx_buf_sz(libc::c_int::try_from(BUFFER).unwrap_or(libc::c_int::MAX));
+            let _ = socket.socket_ref().set_rx_buf_sz(BUFFER);
             Ok::<_, io::Error>(socket)
         };
         let traffic = open(NETLINK_ROUTE, &[TC])?;
@@ -74,7 +73,7 @@ impl Hints {
             settings: open(NETLINK_ROUTE, &NETCONF)?,
             traffic,
             waiting: Vec::new(),
-            buffers: std::array::from_fn(|_| Vec::with_capacity(CHUNK)),
+            buffers: std::array::from_fn(|_| vec![0; CHUNK]),
         })
     }
 
@@ -88,15 +87,14 @@ impl Hints {
                 return Ok(change);
             }
             let [of_filter, of_settings, of_traffic] = &mut self.buffers;
-            [&mut *of_filter, &mut *of_settings, &mut *of_traffic].into_iter().for_each(Vec::clear);
             let (read, at, of, lost) = tokio::select! {
                 read = self.filter.recv(of_filter) => (read, 0, filter as Read, Change::Filter),
                 read = self.settings.recv(of_settings) => (read, 1, setting as Read, Change::Setting(ALL_LINKS)),
                 read = self.traffic.recv(of_traffic) => (read, 2, traffic as Read, Change::Traffic),
             };
             match read {
-                Ok(()) => {
-                    for message in self.buffers.get(at).into_iter().flat_map(|buffer| messages(buffer)) {
+                Ok(length) => {
+                    for message in messages(&self.buffers[at][..length]) {
                         let Some(change) = of(&message) else { continue };
                         if !self.waiting.contains(&change) {
                             self.waiting.push(change);

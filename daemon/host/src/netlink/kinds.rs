@@ -74,7 +74,7 @@ fn is_balance_alb(message: &LinkMessage) -> bool {
 
 impl Netlink {
     async fn link_message(&self, index: u32) -> Result<Option<LinkMessage>> {
-        let mut stream = std::pin::pin!(self.handle.link().get().match_index(index).execute());
+        let mut stream = std::pin::pin!(self.handle.link().dump().match_ifindex(index).execute());
         match stream.next().await {
             None => Ok(None),
             Some(Ok(message)) => Ok(Some(message)),
@@ -141,7 +141,7 @@ impl Netlink {
         if !link.is_some_and(|link| link.attributes.contains(&LinkAttribute::Group(UNFINISHED))) {
             return Ok(());
         }
-        let message = LinkUnspec::new_with_index(index).alias(alias).link_group(0).build();
+        let message = LinkUnspec::new_with_ifindex(index).alias(alias).link_group(0).build();
         self.change(message, format!("set the alias of link {index}")).await
     }
 
@@ -150,7 +150,7 @@ impl Netlink {
     /// # Errors
     /// If the link is missing or the netlink request fails.
     pub async fn set_down(&self, index: u32) -> Result<()> {
-        let message = LinkUnspec::new_with_index(index).down().build();
+        let message = LinkUnspec::new_with_ifindex(index).down().build();
         self.handle
             .link()
             .set(message)
@@ -166,10 +166,8 @@ impl Netlink {
     /// # Errors
     /// Any other netlink error.
     pub async fn delete_altname(&self, index: u32, name: &str) -> Result<()> {
-        match self.handle.link().property_del(index).alt_ifname(&[name]).execute().await {
+        match self.handle.link().property_del_altname(index, [name]).execute().await {
             Ok(()) => {}
-            // The library reports the acknowledgement as an error.
-            Err(rtnetlink::Error::NetlinkError(message)) if message.code.is_none() => {}
             Err(error) => {
                 let error = Error::netlink(format!("remove altname {name} from link {index}"), error);
                 let absent = error.is_missing() || error.errno() == Some(libc::EINVAL);

@@ -1,6 +1,6 @@
 //! Links: read, create veth pairs, change, delete.
 
-use futures::StreamExt;
+use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::link::{
     AfSpecInet6, AfSpecUnspec, In6AddrGenMode, InfoData, InfoKind, InfoVeth, LinkAttribute, LinkFlags,
     LinkInfo, LinkMessage,
@@ -97,7 +97,7 @@ impl Link {
 fn as_port(message: LinkMessageBuilder<LinkUnspec>) -> LinkMessage {
     let mode = AfSpecInet6::AddrGenMode(In6AddrGenMode::None);
     let family = LinkAttribute::AfSpecUnspec(vec![AfSpecUnspec::Inet6(vec![mode])]);
-    message.append_extra_attribute(family).up().promiscuous(true).build()
+    message.append_attribute(family).up().promiscuous(true).build()
 }
 
 impl Netlink {
@@ -107,22 +107,20 @@ impl Netlink {
     /// If the netlink request fails.
     pub async fn links(&self) -> Result<Vec<Link>> {
         let read = |message: LinkMessage| Some(Link::from_message(&message));
-        self.list("list links", |handle| handle.link().get().execute(), read).await
+        self.list("list links", |handle| handle.link().dump().execute(), read).await
     }
 
-    /// The link of that name, if it exists.
+    /// The link of that name or alternative name, if it exists.
     ///
     /// # Errors
     /// Any failure but a missing link.
     pub async fn link(&self, name: &str) -> Result<Option<Link>> {
-        let mut stream = std::pin::pin!(self.handle.link().get().match_name(name.to_owned()).execute());
-        match stream.next().await {
-            None => Ok(None),
-            Some(Ok(message)) => Ok(Some(Link::from_message(&message))),
-            Some(Err(error)) => {
-                let error = Error::netlink(format!("read link {name}"), error);
-                if error.is_missing() { Ok(None) } else { Err(error) }
-            }
+        // The library's own lookup drops a link that the kernel has found by an alternative name.
+        let request = RouteNetlinkMessage::GetLink(LinkUnspec::new_with_name(name).build());
+        match self.ask(request, 0, format!("read link {name}")).await {
+            Ok(Some(RouteNetlinkMessage::NewLink(message))) => Ok(Some(Link::from_message(&message))),
+            Err(error) if !error.is_missing() => Err(error),
+            _ => Ok(None),
         }
     }
 
@@ -169,7 +167,7 @@ impl Netlink {
     /// # Errors
     /// If the link is missing or the netlink request fails.
     pub async fn set_up_port(&self, index: u32) -> Result<()> {
-        self.make_port(|| LinkUnspec::new_with_index(index), format!("set port {index} up")).await
+        self.make_port(|| LinkUnspec::new_with_ifindex(index), format!("set port {index} up")).await
     }
 
     async fn make_port(
@@ -199,7 +197,7 @@ impl Netlink {
         }
         let mut near = LinkMessageBuilder::<LinkVeth>::new_with_info_kind(InfoKind::Veth)
             .name(veth.name.to_owned())
-            .set_info_data(InfoData::Veth(InfoVeth::Peer(peer.build())))
+            .set_info_data(InfoData::Veth(vec![InfoVeth::Peer(peer.build())]))
             .txqueuelen(1000);
         if up {
             near = near.up();
@@ -223,7 +221,7 @@ impl Netlink {
     /// Any other netlink error.
     pub async fn delete_link(&self, name: &str) -> Result<()> {
         let message = LinkMessageBuilder::<LinkUnspec>::new().name(name.to_owned()).build();
-        match self.handle.link().del_with_message(message).execute().await {
+        match self.handle.link().del(message).execute().await {
             Ok(()) => {}
             Err(error) => {
                 let error = Error::netlink(format!("delete link {name}"), error);
@@ -255,7 +253,7 @@ impl Netlink {
         }
         if marked {
             let message = LinkMessageBuilder::<LinkUnspec>::new().link_group(DOOMED).build();
-            match self.handle.link().del_with_message(message).execute().await {
+            match self.handle.link().del(message).execute().await {
                 Ok(()) => failpoint::done("delete links").await,
                 Err(error) => {
                     let error = Error::netlink("delete links", error);
@@ -274,7 +272,7 @@ impl Netlink {
     /// # Errors
     /// If the link is missing or the netlink request fails.
     pub async fn set_up(&self, index: u32) -> Result<()> {
-        self.change(LinkUnspec::new_with_index(index).up().build(), format!("set link {index} up")).await
+        self.change(LinkUnspec::new_with_ifindex(index).up().build(), format!("set link {index} up")).await
     }
 
     /// Sets a link up and gives it an alias.
@@ -282,7 +280,7 @@ impl Netlink {
     /// # Errors
     /// If the link is missing or the netlink request fails.
     pub async fn set_up_as(&self, index: u32, alias: &str) -> Result<()> {
-        let message = LinkUnspec::new_with_index(index).alias(alias).up().build();
+        let message = LinkUnspec::new_with_ifindex(index).alias(alias).up().build();
         self.change(message, format!("set link {index} up")).await
     }
 
@@ -299,7 +297,7 @@ impl Netlink {
         alias: &str,
     ) -> Result<()> {
         let mut message =
-            LinkUnspec::new_with_index(index).setns_by_fd(namespace.raw_fd()).alias(alias).down();
+            LinkUnspec::new_with_ifindex(index).setns_by_fd(namespace.raw_fd()).alias(alias).down();
         if let Some(name) = name {
             message = message.name(name.to_owned());
         }
@@ -311,7 +309,7 @@ impl Netlink {
     /// # Errors
     /// If the link is missing or the kernel refuses; one that is there is a success.
     pub async fn add_altname(&self, index: u32, name: &str) -> Result<()> {
-        match self.handle.link().property_add(index).alt_ifname(&[name]).execute().await {
+        match self.handle.link().property_add_altname(index, [name]).execute().await {
             Ok(()) => {}
             Err(error) => {
                 let error = Error::netlink(format!("add altname {name} to link {index}"), error);
@@ -327,7 +325,7 @@ impl Netlink {
     /// # Errors
     /// If the link is missing or the netlink request fails.
     pub async fn set_mac(&self, index: u32, mac: Mac) -> Result<()> {
-        let message = LinkUnspec::new_with_index(index).address(mac.0.to_vec()).build();
+        let message = LinkUnspec::new_with_ifindex(index).address(mac.0.to_vec()).build();
         self.change(message, format!("set MAC {mac} of link {index}")).await
     }
 
@@ -336,7 +334,7 @@ impl Netlink {
     /// # Errors
     /// If the link is missing or the netlink request fails.
     pub async fn set_mtu(&self, index: u32, mtu: u32) -> Result<()> {
-        let message = LinkUnspec::new_with_index(index).mtu(mtu).build();
+        let message = LinkUnspec::new_with_ifindex(index).mtu(mtu).build();
         self.change(message, format!("set MTU {mtu} of link {index}")).await
     }
 
@@ -345,7 +343,7 @@ impl Netlink {
     /// # Errors
     /// `EEXIST` when the name is taken.
     pub async fn rename(&self, index: u32, name: &str) -> Result<()> {
-        let message = LinkUnspec::new_with_index(index).name(name.to_owned()).build();
+        let message = LinkUnspec::new_with_ifindex(index).name(name.to_owned()).build();
         self.change(message, format!("rename link {index} to {name}")).await
     }
 
@@ -354,7 +352,7 @@ impl Netlink {
     /// # Errors
     /// If the link is missing or the netlink request fails.
     pub async fn set_tx_queue_len(&self, index: u32, packets: u32) -> Result<()> {
-        let message = LinkUnspec::new_with_index(index).txqueuelen(packets).build();
+        let message = LinkUnspec::new_with_ifindex(index).txqueuelen(packets).build();
         self.change(message, format!("set the queue length of link {index}")).await
     }
 

@@ -47,14 +47,18 @@ pub use tc::{Netem, Tbf};
 pub use types::Mac;
 pub use virtual_function::VfSetting;
 
-use std::future::ready;
+use std::time::Duration;
 
-use futures::{StreamExt, TryStream, TryStreamExt};
+use futures::{Stream, StreamExt};
 use netlink_packet_core::{NLM_F_ACK, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
 use rtnetlink::packet_route::RouteNetlinkMessage;
+use rtnetlink::proto::NetlinkProtoError;
 use tokio_util::sync::CancellationToken;
 
 use crate::sys::Namespace;
+
+/// How often a dump is repeated that a change has interrupted.
+const DUMP_REPEATS: u64 = 50;
 
 /// A netlink socket of one namespace. Cheap to clone; requests run in parallel.
 #[derive(Clone, Debug)]
@@ -108,14 +112,16 @@ impl Netlink {
     /// A socket whose connection `runtime` drives from now on.
     fn driven(
         handle: rtnetlink::Handle,
-        connection: impl Future<Output = ()> + Send + 'static,
+        connection: impl Future<Output = std::result::Result<(), NetlinkProtoError>> + Send + 'static,
         runtime: &tokio::runtime::Handle,
     ) -> Self {
         let ended = CancellationToken::new();
         let guard = ended.clone().drop_guard();
         let driver = runtime.spawn(async move {
             let _guard = guard;
-            connection.await;
+            if let Err(error) = connection.await {
+                tracing::warn!(%error, "a netlink socket failed");
+            }
         });
         let driver = std::sync::Arc::new(Driver(driver.abort_handle()));
         Self { handle, dumps: std::sync::Arc::default(), _driver: driver, ended }
@@ -133,56 +139,90 @@ impl Netlink {
             .map_err(|source| Error::io("enter the namespace", source))?
     }
 
-    /// Runs one dump at a time, and to completion even if the caller is cancelled: the kernel rejects a new dump
+    /// Runs a dump, and keeps what `read` makes of its messages.
+    ///
+    /// Dumps run one at a time, and to completion even if the caller is cancelled: the kernel rejects a new dump
     /// while one is in progress.
-    async fn dump<T, F>(&self, work: impl FnOnce(rtnetlink::Handle) -> F + Send + 'static) -> Result<T>
-    where
-        T: Send + 'static,
-        F: Future<Output = Result<T>> + Send + 'static,
-    {
-        let this = self.clone();
-        let task = tokio::spawn(async move {
-            let _dump = this.dumps.lock().await;
-            work(this.handle.clone()).await
-        });
-        task.await.map_err(|ended| Error::io("run a netlink dump", std::io::Error::other(ended)))?
-    }
-
-    /// Runs one dump, and keeps what `read` makes of its messages.
     async fn list<M, T, S>(
         &self,
         what: impl Into<String>,
-        request: impl FnOnce(rtnetlink::Handle) -> S + Send + 'static,
-        read: impl Fn(M) -> Option<T> + Send + 'static,
+        request: impl Fn(rtnetlink::Handle) -> S + Send + 'static,
+        mut read: impl FnMut(M) -> Option<T> + Send + 'static,
     ) -> Result<Vec<T>>
     where
         M: Send + 'static,
         T: Send + 'static,
-        S: TryStream<Ok = M, Error = rtnetlink::Error> + Send + 'static,
+        S: Stream<Item = std::result::Result<M, rtnetlink::Error>> + Send + 'static,
     {
-        let what = what.into();
-        self.dump(move |handle| async move {
-            let kept = request(handle).try_filter_map(move |message| ready(Ok(read(message))));
-            kept.try_collect().await.map_err(|error| Error::netlink(what, error))
-        })
-        .await
+        let this = self.clone();
+        let task = tokio::spawn(async move {
+            let _dump = this.dumps.lock().await;
+            let mut repeats = 0;
+            loop {
+                let messages = request(this.handle.clone());
+                match collect(messages, &mut read).await {
+                    Err(error) if is_interruption(&error) && repeats < DUMP_REPEATS => repeats += 1,
+                    result => return result,
+                }
+                tokio::time::sleep(Duration::from_millis(repeats)).await;
+            }
+        });
+
+        match task.await {
+            Ok(listed) => listed.map_err(|error| Error::netlink(what, error)),
+            Err(ended) => Err(Error::io(what, std::io::Error::other(ended))),
+        }
     }
 
-    /// Sends a message that the library has no builder for and waits for the acknowledgement.
-    async fn acknowledged(&self, message: RouteNetlinkMessage, flags: u16, operation: String) -> Result<()> {
+    /// Sends a message that the library has no builder for, and returns the answer unless it is an acknowledgement.
+    async fn ask(
+        &self,
+        message: RouteNetlinkMessage,
+        flags: u16,
+        operation: String,
+    ) -> Result<Option<RouteNetlinkMessage>> {
         let mut request = NetlinkMessage::from(message);
-        request.header.flags = NLM_F_REQUEST | NLM_F_ACK | flags;
-        let mut handle = self.handle.clone();
+        request.header.flags = NLM_F_REQUEST | flags;
+
         let error = |error| Error::netlink(operation.clone(), error);
-        let mut stream = std::pin::pin!(handle.request(request).map_err(error)?);
-        while let Some(message) = stream.next().await {
-            if let NetlinkPayload::Error(answer) = message.payload
-                && answer.code.is_some()
-            {
-                return Err(error(rtnetlink::Error::NetlinkError(answer)));
-            }
+        let mut answers = std::pin::pin!(self.handle.request(request).map_err(error)?);
+        match answers.next().await.transpose().map_err(error)?.map(|answer| answer.payload) {
+            Some(NetlinkPayload::InnerMessage(answer)) => Ok(Some(answer)),
+            Some(NetlinkPayload::Error(refusal)) => Err(error(rtnetlink::Error::NetlinkError(refusal))),
+            _ => Ok(None),
         }
-        Ok(())
+    }
+
+    /// Sends a change that the library has no builder for and waits for the acknowledgement.
+    async fn acknowledged(&self, message: RouteNetlinkMessage, flags: u16, operation: String) -> Result<()> {
+        self.ask(message, NLM_F_ACK | flags, operation).await.map(drop)
+    }
+}
+
+async fn collect<M, T>(
+    messages: impl Stream<Item = std::result::Result<M, rtnetlink::Error>>,
+    mut read: impl FnMut(M) -> Option<T>,
+) -> std::result::Result<Vec<T>, rtnetlink::Error> {
+    let mut messages = std::pin::pin!(messages);
+    let mut kept = Vec::new();
+    while let Some(message) = messages.next().await {
+        match message {
+            // Another program's link or route must not hide all the others.
+            Err(rtnetlink::Error::NetlinkProtoError(error @ NetlinkProtoError::MalformedMessage { .. })) => {
+                tracing::warn!(%error, "skipped a netlink message");
+            }
+            message => kept.extend(read(message?)),
+        }
+    }
+    Ok(kept)
+}
+
+/// Whether a change interrupted the dump, or the kernel is still sending the rest of an interrupted one.
+fn is_interruption(error: &rtnetlink::Error) -> bool {
+    match error {
+        rtnetlink::Error::IncompleteDump => true,
+        rtnetlink::Error::NetlinkError(refusal) => refusal.code == -libc::EBUSY,
+        _ => false,
     }
 }
 

@@ -1,10 +1,9 @@
 //! Changes of links, addresses, routes and rules, as they happen.
 
 use futures::StreamExt;
-use futures::channel::mpsc::UnboundedReceiver;
-use netlink_packet_core::{NetlinkMessage, NetlinkPayload};
+use netlink_packet_core::NetlinkPayload;
 use rtnetlink::packet_route::RouteNetlinkMessage;
-use rtnetlink::sys::SocketAddr;
+use rtnetlink::proto::NetlinkUnsolicitedStream;
 use rtnetlink::{MulticastGroup, new_multicast_connection};
 use tokio::sync::broadcast::{self, error::TryRecvError};
 
@@ -49,7 +48,7 @@ pub fn waiting(changes: &mut broadcast::Receiver<Change>) -> impl Iterator<Item 
 /// A stream of [`Change`]s of one namespace.
 #[derive(Debug)]
 pub struct Monitor {
-    events: UnboundedReceiver<(NetlinkMessage<RouteNetlinkMessage>, SocketAddr)>,
+    events: NetlinkUnsolicitedStream<RouteNetlinkMessage>,
     _driver: super::Driver,
 }
 
@@ -77,7 +76,7 @@ impl Monitor {
     /// The next change; `None` when the socket died.
     pub async fn next(&mut self) -> Option<Change> {
         loop {
-            let (message, _) = self.events.next().await?;
+            let (message, _) = self.events.next().await?.ok()?;
             if let Some(change) = change_of(message.payload) {
                 return Some(change);
             }

@@ -7,15 +7,14 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use futures::channel::mpsc::UnboundedReceiver;
 use futures::{FutureExt, StreamExt};
-use netlink_packet_core::{NetlinkMessage, NetlinkPayload};
+use netlink_packet_core::NetlinkPayload;
 use rtnetlink::packet_route::neighbour::{
     NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState,
 };
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
-use rtnetlink::sys::SocketAddr;
-use rtnetlink::{MulticastGroup, new_multicast_connection};
+use rtnetlink::proto::NetlinkUnsolicitedStream;
+use rtnetlink::{MulticastGroup, NeighbourMessageBuilder, new_multicast_connection};
 
 use super::{Error, Mac, Netlink, Result};
 
@@ -43,7 +42,7 @@ impl Pace {
 #[derive(Debug)]
 pub struct Reachability {
     netlink: Netlink,
-    events: UnboundedReceiver<(NetlinkMessage<RouteNetlinkMessage>, SocketAddr)>,
+    events: NetlinkUnsolicitedStream<RouteNetlinkMessage>,
 }
 
 impl Reachability {
@@ -155,7 +154,7 @@ impl Reachability {
         found: &mut BTreeMap<IpAddr, Mac>,
     ) -> Result<()> {
         while found.len() < addresses.len() {
-            let Some((message, _)) = self.events.next().await else {
+            let Some(Ok((message, _))) = self.events.next().await else {
                 let gone = std::io::Error::from(std::io::ErrorKind::BrokenPipe);
                 return Err(Error::io("listen for neighbours", gone));
             };
@@ -183,7 +182,7 @@ impl Reachability {
     async fn entry(&self, index: u32, address: IpAddr) -> Result<Option<NeighbourMessage>> {
         let family = if address.is_ipv6() { AddressFamily::Inet6 } else { AddressFamily::Inet };
         let request =
-            move |handle: rtnetlink::Handle| handle.neighbours().get().set_address_family(family).execute();
+            move |handle: rtnetlink::Handle| handle.neighbour().dump().match_family(family).execute();
         let read = move |entry: NeighbourMessage| {
             (entry.header.ifindex == index && destination(&entry) == Some(address)).then_some(entry)
         };
@@ -192,7 +191,7 @@ impl Reachability {
 
     async fn forget(&self, entry: Option<NeighbourMessage>) -> Result<()> {
         let Some(entry) = entry else { return Ok(()) };
-        match self.netlink.handle.neighbours().del(entry).execute().await {
+        match self.netlink.handle.neighbour().del(entry).execute().await {
             Ok(()) => Ok(()),
             Err(error) => {
                 let error = Error::netlink("delete a neighbour entry", error);
@@ -218,13 +217,11 @@ impl Reachability {
         state: NeighbourState,
         flags: NeighbourFlags,
     ) -> Result<()> {
+        let entry = NeighbourMessageBuilder::new().ifindex(index).destination(address);
         self.netlink
             .handle
-            .neighbours()
-            .add(index, address)
-            .state(state)
-            .flags(flags)
-            .replace()
+            .neighbour()
+            .replace(entry.state(state).flags(flags).build())
             .execute()
             .await
             .map_err(|error| Error::netlink(format!("resolve {address} on link {index}"), error))
@@ -238,11 +235,11 @@ impl Netlink {
     /// # Errors
     /// If the netlink request fails.
     pub async fn copy_neighbours(&self, from: u32, to: u32) -> Result<()> {
-        let request = |handle: rtnetlink::Handle| handle.neighbours().get().execute();
+        let request = |handle: rtnetlink::Handle| handle.neighbour().dump().execute();
         let read = move |entry: NeighbourMessage| {
             let (link, state) = (entry.header.ifindex, entry.header.state);
             let known = ((link, destination(&entry)?), (mac_of(&entry)?, entry.header));
-            ([from, to].contains(&link) && state != NeighbourState::Noarp).then_some(known)
+            ([from, to].contains(&link) && state != NeighbourState::NoArp).then_some(known)
         };
         let known = BTreeMap::from_iter(self.list("list neighbours", request, read).await?);
         for (&(_, address), (mac, header)) in known.iter().filter(|((link, _), _)| *link == from) {
@@ -251,8 +248,13 @@ impl Netlink {
                 _ if known.contains_key(&(to, address)) => continue,
                 _ => NeighbourState::Stale,
             };
-            let entry = self.handle.neighbours().add(to, address).link_layer_address(&mac.0).state(state);
-            let added = entry.flags(header.flags & NeighbourFlags::Router).replace().execute().await;
+            let entry = NeighbourMessageBuilder::new()
+                .ifindex(to)
+                .destination(address)
+                .link_layer_address(&mac.0)
+                .state(state)
+                .flags(header.flags & NeighbourFlags::Router);
+            let added = self.handle.neighbour().replace(entry.build()).execute().await;
             added.map_err(|error| Error::netlink(format!("copy neighbour {address} to link {to}"), error))?;
         }
         Ok(())
@@ -273,7 +275,7 @@ enum Verdict {
 
 fn verdict(entry: &NeighbourMessage) -> Verdict {
     match (entry.header.state, mac_of(entry)) {
-        (NeighbourState::Reachable | NeighbourState::Permanent | NeighbourState::Noarp, Some(mac)) => {
+        (NeighbourState::Reachable | NeighbourState::Permanent | NeighbourState::NoArp, Some(mac)) => {
             Verdict::Reachable(mac)
         }
         (NeighbourState::Failed, _) => Verdict::Failed,

@@ -2,9 +2,9 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use libc::NETLINK_NETFILTER;
 use netlink_packet_core::{NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST};
 use rtnetlink::sys::Socket;
-use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
 use super::wire::{DONE, ERROR, attributes, messages, put_attribute, put_message};
 use super::{Error, Result};
@@ -92,7 +92,7 @@ impl Netfilter {
     /// # Errors
     /// If the socket cannot be opened.
     pub fn open() -> Result<Self> {
-        let socket = Socket::new(NETLINK_NETFILTER).and_then(|mut socket| socket.bind_auto().map(|_| socket));
+        let socket = Socket::new(NETLINK_NETFILTER).and_then(|socket| socket.bind_auto().map(|_| socket));
         socket.map(Self).map_err(|source| Error::io("open a netfilter socket", source))
     }
 
@@ -183,13 +183,14 @@ impl Netfilter {
         mut each: impl FnMut(u8, &[u8]),
     ) -> Result<()> {
         let failed = |source| Error::io(operation, source);
-        let mut buffer = Vec::with_capacity(1 << 16);
-        put_message(&mut buffer, kind, NLM_F_REQUEST | flags, body);
-        self.0.send(&buffer, 0).map_err(failed)?;
+        let mut request = Vec::new();
+        put_message(&mut request, kind, NLM_F_REQUEST | flags, body);
+        self.0.send(&request, 0).map_err(failed)?;
+
+        let mut buffer = vec![0; 1 << 16];
         loop {
-            buffer.clear();
-            self.0.recv(&mut buffer, 0).map_err(failed)?;
-            for message in messages(&buffer) {
+            let length = self.0.recv(&mut buffer, 0).map_err(failed)?;
+            for message in messages(&buffer[..length]) {
                 match (message.kind, message.errno(), message.body) {
                     (DONE, ..) | (ERROR, None | Some(0), _) => return Ok(()),
                     (ERROR, Some(errno), _) => return Err(failed(std::io::Error::from_raw_os_error(errno))),

@@ -4,8 +4,8 @@
 
 use std::io;
 
+use libc::NETLINK_NETFILTER;
 use rtnetlink::sys::Socket;
-use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
 use super::wire::{messages, put_attribute, put_message};
 
@@ -93,7 +93,7 @@ pub(super) fn create(name: &str, chains: &[Chain]) -> io::Result<Socket> {
         put_message(&mut batch, *kind, REQUEST | CREATE, &body);
     }
     put_message(&mut batch, END, REQUEST, &frame);
-    let mut socket = Socket::new(NETLINK_NETFILTER)?;
+    let socket = Socket::new(NETLINK_NETFILTER)?;
     socket.bind_auto()?;
     socket.send(&batch, 0)?;
     parts.iter().try_for_each(|_| acknowledgement(&socket))?;
@@ -102,8 +102,8 @@ pub(super) fn create(name: &str, chains: &[Chain]) -> io::Result<Socket> {
 
 /// Reads the answer to a request. The kernel answers before `send` returns.
 pub(super) fn acknowledgement(socket: &Socket) -> io::Result<()> {
-    let mut answer = Vec::with_capacity(4096);
-    socket.recv(&mut answer, libc::MSG_DONTWAIT)?;
-    let errno = messages(&answer).filter_map(|message| message.errno()).find(|errno| *errno != 0);
+    let mut answer = [0; 4096];
+    let length = socket.recv(&mut answer, libc::MSG_DONTWAIT)?;
+    let errno = messages(&answer[..length]).filter_map(|message| message.errno()).find(|errno| *errno != 0);
     errno.map_or(Ok(()), |errno| Err(io::Error::from_raw_os_error(errno)))
 }

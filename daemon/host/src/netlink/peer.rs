@@ -1,10 +1,9 @@
 //! Finding the peer of a link in another namespace.
 
 use futures::StreamExt;
-use netlink_packet_core::{NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::link::LinkAttribute;
-use rtnetlink::packet_route::nsid::{NsidAttribute, NsidMessage};
+use rtnetlink::packet_route::nsid::{NsIdAttribute, NsIdMessage};
 
 use super::{Error, Link, Netlink, Result};
 use crate::sys::Namespace;
@@ -35,7 +34,7 @@ impl Netlink {
 
     /// The nsid of the namespace that holds a link's peer; `None` if the peer is local.
     async fn peer_namespace(&self, index: u32) -> Result<Option<i32>> {
-        let mut stream = std::pin::pin!(self.handle.link().get().match_index(index).execute());
+        let mut stream = std::pin::pin!(self.handle.link().dump().match_ifindex(index).execute());
         let error = |error| Error::netlink(format!("read link {index}"), error);
         let Some(message) = stream.next().await.transpose().map_err(error)? else { return Ok(None) };
         Ok(message.attributes.iter().find_map(|attribute| match attribute {
@@ -49,27 +48,14 @@ impl Netlink {
         let what = "get a namespace ID";
         let descriptor = u32::try_from(namespace.raw_fd())
             .map_err(|_| Error::io(what.to_owned(), std::io::Error::from_raw_os_error(libc::EBADF)))?;
-        let mut message = NsidMessage::default();
-        message.attributes = vec![NsidAttribute::Fd(descriptor)];
-        let mut request = NetlinkMessage::from(RouteNetlinkMessage::GetNsId(message));
-        request.header.flags = NLM_F_REQUEST;
-        let mut handle = self.handle.clone();
-        let error = |error| Error::netlink(what.to_owned(), error);
-        let mut stream = std::pin::pin!(handle.request(request).map_err(error)?);
-        while let Some(message) = stream.next().await {
-            match message.payload {
-                NetlinkPayload::Error(refused) => {
-                    return Err(error(rtnetlink::Error::NetlinkError(refused)));
-                }
-                NetlinkPayload::InnerMessage(RouteNetlinkMessage::NewNsId(answer)) => {
-                    return Ok(answer.attributes.iter().find_map(|attribute| match attribute {
-                        NsidAttribute::Id(number) => Some(*number).filter(|number| *number >= 0),
-                        _ => None,
-                    }));
-                }
-                _ => {}
-            }
-        }
-        Ok(None)
+        let mut message = NsIdMessage::default();
+        message.attributes = vec![NsIdAttribute::Fd(descriptor)];
+
+        let answer = self.ask(RouteNetlinkMessage::GetNsId(message), 0, what.to_owned()).await?;
+        let Some(RouteNetlinkMessage::NewNsId(answer)) = answer else { return Ok(None) };
+        Ok(answer.attributes.iter().find_map(|attribute| match attribute {
+            NsIdAttribute::Id(number) => Some(*number).filter(|number| *number >= 0),
+            _ => None,
+        }))
     }
 }

@@ -14,7 +14,7 @@ impl Netlink {
     /// If the netlink request fails.
     pub async fn carried(&self) -> Result<Carried> {
         let names = self.links().await?.into_iter().map(|link| (link.index, link.name)).collect();
-        let request = |handle: rtnetlink::Handle| handle.address().get().execute();
+        let request = |handle: rtnetlink::Handle| handle.address().dump().execute();
         let addresses: Vec<AddressMessage> = self.list("list addresses", request, Some).await?;
         Ok(Carried { addresses, routes: self.route_messages().await?, names })
     }

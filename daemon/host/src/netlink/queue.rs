@@ -2,7 +2,7 @@
 
 use std::io;
 
-use rtnetlink::sys::protocols::NETLINK_NETFILTER;
+use libc::NETLINK_NETFILTER;
 use rtnetlink::sys::{AsyncSocket, AsyncSocketExt, TokioSocket};
 
 use super::owned_table;
@@ -21,8 +21,8 @@ pub struct Queue {
 impl Queue {
     /// Binds a queue in the calling thread's namespace.
     pub async fn bind(number: u16) -> io::Result<Self> {
-        let mut socket = TokioSocket::new(NETLINK_NETFILTER)?;
-        socket.socket_mut().bind_auto()?;
+        let socket = TokioSocket::new(NETLINK_NETFILTER)?;
+        socket.socket_ref().bind_auto()?;
         // An overflow only drops packets, which their senders repeat.
         socket.socket_ref().set_no_enobufs(true)?;
         queue_messages::bind(socket.socket_ref(), number, COPIED_BYTES, &[])?;
@@ -55,8 +55,9 @@ impl Queue {
     }
 
     async fn receive(&self) -> io::Result<Vec<u8>> {
-        let mut bytes = Vec::with_capacity(1024);
-        self.socket.recv(&mut bytes).await?;
+        let mut bytes = vec![0; 1024];
+        let length = self.socket.recv(&mut bytes).await?;
+        bytes.truncate(length);
         Ok(bytes)
     }
 }

@@ -1,18 +1,16 @@
 //! Ingress redirection through an `ifb` link, whose root qdisc can then shape incoming traffic.
 
-use futures::StreamExt;
-use netlink_packet_core::{
-    Emitable, NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload, NlaBuffer, NlasIterator,
-};
+use netlink_packet_core::Emitable;
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::link::InfoKind;
 use rtnetlink::packet_route::tc::{
     TcAction, TcActionAttribute, TcActionMirrorOption, TcActionOption, TcAttribute, TcFilterMatchAllOption,
     TcFilterU32Option, TcHandle, TcMessage, TcOption,
 };
-use rtnetlink::{LinkMessageBuilder, LinkUnspec};
+use rtnetlink::{LinkMessageBuilder, LinkUnspec, TcMessageBuilder};
 
 use super::tc::{RATE_AT, attribute, kind_of, long, option, signed, word};
+use super::wire::attributes;
 use super::{Error, Netlink, Result};
 use crate::failpoint;
 
@@ -20,8 +18,10 @@ use crate::failpoint;
 const PRIORITY: u16 = 0x5745;
 /// All packets.
 const ETH_P_ALL: u16 = 3;
+/// The priority and the protocol of that filter, as a request states them.
+const REDIRECT: TcHandle = TcHandle::new(PRIORITY, ETH_P_ALL.to_be());
 /// The parent handle of ingress filters.
-const INGRESS: TcHandle = TcHandle { major: u16::MAX, minor: 0 };
+const INGRESS: TcHandle = TcHandle::new(u16::MAX, 0);
 /// Where ovs-vswitchd fails to police, it recreates the ingress qdisc after each change of any link. The new `ifb`
 /// link causes several such changes just before the redirect is added.
 const REDIRECT_RETRIES: usize = 5;
@@ -61,7 +61,7 @@ fn target(message: &TcMessage) -> Option<u32> {
         _ => None,
     });
     options.flatten().find_map(|option| match option {
-        TcActionOption::Mirror(TcActionMirrorOption::Parms(mirror)) => Some(mirror.ifindex),
+        TcActionOption::Mirror(TcActionMirrorOption::Params(mirror)) => Some(mirror.ifindex),
         _ => None,
     })
 }
@@ -72,10 +72,10 @@ fn policed(message: &TcMessage) -> Option<u64> {
         "basic" => option(message, TCA_BASIC_POLICE).and_then(|police| police_rate(&police)).or_else(|| {
             // One attribute each, numbered.
             let actions = option(message, TCA_BASIC_ACT)?;
-            NlasIterator::new(actions.as_slice()).flatten().find_map(|action: NlaBuffer<&[u8]>| {
-                let kind = attribute(action.value(), TCA_ACT_KIND)?;
+            attributes(&actions).find_map(|(_, action)| {
+                let kind = attribute(action, TCA_ACT_KIND)?;
                 let police = kind == b"police\0";
-                police_rate(&attribute(action.value(), TCA_ACT_OPTIONS).filter(|_| police)?)
+                police_rate(&attribute(action, TCA_ACT_OPTIONS).filter(|_| police)?)
             })
         }),
         "matchall" => {
@@ -103,9 +103,8 @@ fn police_options(action: &TcAction) -> Option<Vec<u8>> {
         TcActionAttribute::Options(options) => Some(options),
         _ => None,
     })?;
-    let options = options.as_slice();
-    let mut bytes = vec![0; options.buffer_len()];
-    options.emit(&mut bytes);
+    let mut bytes = Vec::new();
+    options.as_slice().emit(&mut bytes).ok()?;
     Some(bytes)
 }
 
@@ -135,27 +134,16 @@ impl Netlink {
         }
         let mut message = TcMessage::with_index(signed(index)?);
         message.header.parent = INGRESS;
-        let mut request = NetlinkMessage::from(RouteNetlinkMessage::GetTrafficFilter(message));
-        request.header.flags = NLM_F_REQUEST | NLM_F_DUMP;
-        self.dump(move |mut handle| async move {
-            let error = |error| Error::netlink(format!("list the filters of link {index}"), error);
-            let mut stream = std::pin::pin!(handle.request(request).map_err(error)?);
-            let mut found = Vec::new();
-            while let Some(message) = stream.next().await {
-                match message.payload {
-                    NetlinkPayload::Error(refused) => {
-                        return Err(error(rtnetlink::Error::NetlinkError(refused)));
-                    }
-                    NetlinkPayload::InnerMessage(RouteNetlinkMessage::NewTrafficFilter(filter)) => {
-                        let priority = TcHandle::from(filter.header.info).major;
-                        found.push(Filter { priority, to: target(&filter), police: policed(&filter) });
-                    }
-                    _ => {}
-                }
-            }
-            Ok(found)
-        })
-        .await
+        let request = move |handle: rtnetlink::Handle| {
+            let mut request = handle.traffic_filter().dump();
+            request.message_mut().clone_from(&message);
+            request.execute()
+        };
+        let read = |filter: TcMessage| {
+            let priority = TcHandle::from(filter.header.info).major;
+            Some(Filter { priority, to: target(&filter), police: policed(&filter) })
+        };
+        self.list(format!("list the filters of link {index}"), request, read).await
     }
 
     /// The rates, in bytes per second, of all ingress policers on a link, whoever installed them.
@@ -191,10 +179,11 @@ impl Netlink {
 
     /// Fails with `EINVAL` if the ingress qdisc is deleted meanwhile.
     async fn add_redirect(&self, index: u32, to: u32) -> Result<()> {
-        let (link, operation) =
-            (signed(index)?, format!("redirect the ingress of link {index} to link {to}"));
+        let operation = format!("redirect the ingress of link {index} to link {to}");
         let error = |error| Error::netlink(operation.clone(), error);
-        match self.handle.qdisc().add(link).ingress().execute().await.map_err(error) {
+        let link = || TcMessageBuilder::with_dev(index).map_err(error);
+
+        match self.handle.qdisc().add(link()?.ingress_qdisc().build()).execute().await.map_err(error) {
             Err(error) if !error.is_existing() => return Err(error),
             // OVS policing also creates the qdisc.
             _ => {}
@@ -202,9 +191,9 @@ impl Netlink {
         failpoint::done("add ingress qdisc").await;
 
         self.delete_redirect(index).await?;
-        let filter = self.handle.traffic_filter(link).add();
-        let filter = filter.parent(INGRESS.into()).priority(PRIORITY).protocol(ETH_P_ALL.to_be());
-        filter.redirect(to).map_err(error)?.execute().await.map_err(error)?;
+        let mut filter = link()?.parent(INGRESS.into()).redirect(to).build();
+        filter.header.info = REDIRECT.into();
+        self.handle.traffic_filter().add(filter).execute().await.map_err(error)?;
         failpoint::done("lead ingress").await;
         Ok(())
     }
@@ -219,7 +208,7 @@ impl Netlink {
         if there && self.ingress_filters(index).await?.is_empty() {
             let mut message = TcMessage::with_index(signed(index)?);
             message.header.parent = TcHandle::INGRESS;
-            let message = RouteNetlinkMessage::DelQueueDiscipline(message);
+            let message = RouteNetlinkMessage::DelQdisc(message);
             match self.acknowledged(message, 0, format!("delete the ingress qdisc of link {index}")).await {
                 // OVS removed it first.
                 Err(error) if error.is_missing() || error.errno() == Some(libc::EINVAL) => {}
@@ -233,8 +222,8 @@ impl Netlink {
     async fn delete_redirect(&self, index: u32) -> Result<()> {
         let mut message = TcMessage::with_index(signed(index)?);
         message.header.parent = INGRESS;
-        message.header.info = TcHandle { major: PRIORITY, minor: ETH_P_ALL.to_be() }.into();
-        let message = RouteNetlinkMessage::DelTrafficFilter(message);
+        message.header.info = REDIRECT.into();
+        let message = RouteNetlinkMessage::DelFilter(message);
         match self.acknowledged(message, 0, format!("delete the ingress redirect of link {index}")).await {
             Err(error) if error.is_missing() || error.errno() == Some(libc::EINVAL) => Ok(()),
             result => result,
@@ -245,19 +234,18 @@ impl Netlink {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use netlink_packet_core::{DefaultNla, NLA_F_NESTED, NlaBuffer, ParseableParametrized};
+    use netlink_packet_core::{NLA_F_NESTED, NlaBuffer, ParseableParametrized};
 
     fn nla(kind: u16, value: &[u8]) -> Vec<u8> {
-        let attributes = [DefaultNla::new(kind, value.to_vec())];
-        let mut bytes = vec![0; attributes.as_slice().buffer_len()];
-        attributes.as_slice().emit(&mut bytes);
+        let mut bytes = Vec::new();
+        super::super::wire::put_attribute(&mut bytes, kind, value);
         bytes
     }
 
     /// Parses a hand-built filter message, because the test kernel may lack the police action.
     fn filter(kind: &str, options: &[u8]) -> TcMessage {
         let bytes = nla(2, options);
-        let option = NlaBuffer::new_checked(bytes.as_slice()).unwrap();
+        let option = NlaBuffer::new(bytes.as_slice()).unwrap();
         let mut message = TcMessage::default();
         let options = TcAttribute::parse_with_param(&option, kind).unwrap();
         message.attributes = vec![TcAttribute::Kind(kind.to_owned()), options];

@@ -3,9 +3,10 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::route::{
-    RouteAddress, RouteAttribute, RouteFlags, RouteMessage, RouteMetric, RouteNextHopFlags, RouteProtocol,
-    RouteScope, RouteType,
+    RouteAddress, RouteAttribute, RouteFlags, RouteMessage, RouteMetric, RouteNextHopAttribute,
+    RouteNextHopFlags, RouteProtocol, RouteScope, RouteType,
 };
 use rtnetlink::{RouteMessageBuilder, RouteNextHopBuilder};
 
@@ -112,7 +113,7 @@ impl Route {
             return None;
         }
 
-        let ipv6 = message.header.address_family == rtnetlink::packet_route::AddressFamily::Inet6;
+        let ipv6 = message.header.address_family == AddressFamily::Inet6;
         let mut route = Self::new(unspecified(ipv6));
         route.table = u32::from(message.header.table);
         route.protocol = message.header.protocol.into();
@@ -128,7 +129,7 @@ impl Route {
             RouteType::Unreachable => RouteKind::Unreachable,
             _ => RouteKind::Other,
         };
-        route.onlink = message.header.flags.contains(RouteFlags::Onlink);
+        route.onlink = message.header.flags.contains(RouteFlags::OnLink);
         for attribute in &message.attributes {
             match attribute {
                 RouteAttribute::Destination(address) => {
@@ -145,7 +146,7 @@ impl Route {
                         .iter()
                         .map(|hop| {
                             let gateway = hop.attributes.iter().find_map(|attribute| match attribute {
-                                RouteAttribute::Gateway(address) => address_of(address),
+                                RouteNextHopAttribute::Gateway(address) => address_of(address),
                                 _ => None,
                             });
                             (gateway, hop.interface_index, hop.hops)
@@ -159,13 +160,15 @@ impl Route {
     }
 
     fn message(&self) -> Result<RouteMessage> {
-        // The library has several types for "invalid route"; their text is enough.
-        let invalid = |error: &dyn std::fmt::Display| {
-            Error::io(format!("route to {}", self.destination), std::io::Error::other(error.to_string()))
-        };
+        let family = AddressFamily::from(self.destination.addr());
+        // The kernel would read the first four bytes of an IPv6 address as an IPv4 address.
+        if let Some(source) = self.source.filter(|source| AddressFamily::from(*source) != family) {
+            let error = std::io::Error::other(format!("the source {source} is of the other family"));
+            return Err(Error::io(format!("route to {}", self.destination), error));
+        }
+
         let mut builder = RouteMessageBuilder::<IpAddr>::new()
             .destination_prefix(self.destination.addr(), self.destination.prefix_len())
-            .map_err(|error| invalid(&error))?
             .table_id(self.table)
             .protocol(RouteProtocol::from(self.protocol))
             .scope(match self.scope {
@@ -180,10 +183,10 @@ impl Route {
                 RouteKind::Unreachable => RouteType::Unreachable,
             });
         if let Some(gateway) = self.gateway {
-            builder = builder.gateway(gateway).map_err(|error| invalid(&error))?;
+            builder = builder.gateway(gateway);
         }
         if let Some(source) = self.source {
-            builder = builder.pref_source(source).map_err(|error| invalid(&error))?;
+            builder = builder.pref_source(source);
         }
         if let Some(link) = self.link {
             builder = builder.output_interface(link);
@@ -196,29 +199,17 @@ impl Route {
         }
         if !self.multipath.is_empty() {
             let hops = self.multipath.iter().map(|(gateway, link, weight)| {
-                let hop = match gateway {
-                    Some(IpAddr::V4(gateway)) => {
-                        RouteNextHopBuilder::new_ipv4().interface(*link).via((*gateway).into())
-                    }
-                    Some(IpAddr::V6(gateway)) => {
-                        RouteNextHopBuilder::new_ipv6().interface(*link).via((*gateway).into())
-                    }
-                    None if self.destination.addr().is_ipv6() => {
-                        Ok(RouteNextHopBuilder::new_ipv6().interface(*link))
-                    }
-                    None => Ok(RouteNextHopBuilder::new_ipv4().interface(*link)),
-                };
-                hop.map(|builder| {
-                    let mut hop = builder.build();
-                    hop.hops = *weight;
-                    if self.onlink {
-                        hop.flags.insert(RouteNextHopFlags::Onlink);
-                    }
-                    hop
-                })
-                .map_err(|error| invalid(&error))
+                let mut hop = RouteNextHopBuilder::new(family).interface(*link);
+                if let Some(gateway) = gateway {
+                    hop = hop.via(*gateway);
+                }
+
+                let mut hop = hop.build();
+                hop.hops = *weight;
+                hop.flags.set(RouteNextHopFlags::OnLink, self.onlink);
+                hop
             });
-            builder = builder.multipath(hops.collect::<Result<_>>()?);
+            builder = builder.multipath(hops.collect());
         }
         Ok(builder.build())
     }
@@ -251,12 +242,11 @@ impl Netlink {
 
     /// The raw route messages of both families and all tables.
     pub(super) async fn route_messages(&self) -> Result<Vec<RouteMessage>> {
-        let families =
-            [RouteMessageBuilder::<Ipv4Addr>::new().build(), RouteMessageBuilder::<Ipv6Addr>::new().build()];
         let mut routes = Vec::new();
-        for family in families {
-            routes
-                .extend(self.list("list routes", |handle| handle.route().get(family).execute(), Some).await?);
+        for family in [AddressFamily::Inet, AddressFamily::Inet6] {
+            let request =
+                move |handle: rtnetlink::Handle| handle.route().dump().match_family(family).execute();
+            routes.extend(self.list("list routes", request, Some).await?);
         }
         Ok(routes)
     }
@@ -280,8 +270,7 @@ impl Netlink {
 
         self.handle
             .route()
-            .add(message)
-            .replace()
+            .replace(message)
             .execute()
             .await
             .map_err(|error| Error::netlink(format!("set the route to {}", route.destination), error))?;

@@ -1,7 +1,6 @@
 //! Policy routing rules.
 
 use ipnet::IpNet;
-use rtnetlink::IpVersion;
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::route::RouteProtocol;
 use rtnetlink::packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
@@ -54,7 +53,7 @@ impl Rule {
                 RuleAttribute::Protocol(protocol) => rule.protocol = u8::from(*protocol),
                 RuleAttribute::FwMark(mark) => rule.mark = Some(*mark),
                 RuleAttribute::FwMask(mask) => rule.mask = Some(*mask),
-                RuleAttribute::Iifname(name) => rule.input = Some(name.clone()),
+                RuleAttribute::IifName(name) => rule.input = Some(name.clone()),
                 RuleAttribute::Source(ip) => rule.source = IpNet::new(*ip, message.header.src_len).ok(),
                 RuleAttribute::Destination(ip) => {
                     rule.destination = IpNet::new(*ip, message.header.dst_len).ok();
@@ -65,14 +64,14 @@ impl Rule {
         Some(rule)
     }
 
-    fn fill(&self, message: &mut RuleMessage) {
+    fn message(&self) -> RuleMessage {
+        let mut message = RuleMessage::default();
         message.header.family = if self.ipv6 { AddressFamily::Inet6 } else { AddressFamily::Inet };
         message.header.action = RuleAction::ToTable;
         // Tables above 255 do not fit the header; the attribute holds any.
         message.header.table = u8::try_from(self.table).unwrap_or(0);
         message.header.src_len = self.source.map_or(0, |net| net.prefix_len());
         message.header.dst_len = self.destination.map_or(0, |net| net.prefix_len());
-        message.attributes.clear();
         message.attributes.push(RuleAttribute::Priority(self.priority));
         message.attributes.push(RuleAttribute::Table(self.table));
         message.attributes.extend(self.source.map(|net| RuleAttribute::Source(net.addr())));
@@ -82,7 +81,8 @@ impl Rule {
         if self.protocol > 0 {
             message.attributes.push(RuleAttribute::Protocol(RouteProtocol::from(self.protocol)));
         }
-        message.attributes.extend(self.input.clone().map(RuleAttribute::Iifname));
+        message.attributes.extend(self.input.clone().map(RuleAttribute::IifName));
+        message
     }
 }
 
@@ -93,10 +93,15 @@ impl Netlink {
     /// If the netlink request fails.
     pub async fn rules(&self) -> Result<Vec<Rule>> {
         let mut rules = Vec::new();
-        for version in [IpVersion::V4, IpVersion::V6] {
+        for family in [AddressFamily::Inet, AddressFamily::Inet6] {
             let read = |message: RuleMessage| Rule::from_message(&message);
             rules.extend(
-                self.list("list rules", move |handle| handle.rule().get(version).execute(), read).await?,
+                self.list(
+                    "list rules",
+                    move |handle| handle.rule().dump().match_family(family).execute(),
+                    read,
+                )
+                .await?,
             );
         }
         Ok(rules)
@@ -107,9 +112,7 @@ impl Netlink {
     /// # Errors
     /// If the netlink request fails.
     pub async fn add_rule(&self, rule: &Rule) -> Result<()> {
-        let mut request = self.handle.rule().add();
-        rule.fill(request.message_mut());
-        match request.execute().await {
+        match self.handle.rule().add(rule.message()).execute().await {
             Ok(()) => {
                 crate::failpoint::done("add rule").await;
                 Ok(())
@@ -126,9 +129,7 @@ impl Netlink {
     /// # Errors
     /// Any other netlink error.
     pub async fn delete_rule(&self, rule: &Rule) -> Result<()> {
-        let mut message = RuleMessage::default();
-        rule.fill(&mut message);
-        match self.handle.rule().del(message).execute().await {
+        match self.handle.rule().del(rule.message()).execute().await {
             Ok(()) => {
                 crate::failpoint::done("delete rule").await;
                 Ok(())

@@ -5,9 +5,9 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use libc::NETLINK_SOCK_DIAG;
 use netlink_packet_core::{NLM_F_DUMP, NLM_F_REQUEST};
 use rtnetlink::sys::Socket;
-use rtnetlink::sys::protocols::NETLINK_SOCK_DIAG;
 
 use super::wire::{DONE, messages, put_message};
 

@@ -2,10 +2,11 @@
 //!
 //! The netlink library knows few qdisc kinds, so options are encoded here following `linux/pkt_sched.h`.
 
-use netlink_packet_core::{DefaultNla, Emitable, NLM_F_CREATE, NLM_F_REPLACE, Nla, NlaBuffer, NlasIterator};
+use netlink_packet_core::{DefaultNla, NLM_F_CREATE, NLM_F_REPLACE};
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::tc::{TcAttribute, TcHandle, TcMessage, TcOption};
 
+use super::wire::{attributes, put_attribute};
 use super::{Error, Netlink, Result};
 
 const TCA_OPTIONS: u16 = 2;
@@ -73,17 +74,9 @@ pub(super) fn long(bytes: &[u8]) -> Option<u64> {
     bytes.get(..8)?.try_into().ok().map(u64::from_ne_bytes)
 }
 
-/// The bytes of an attribute.
-pub(super) fn bytes_of(nla: &impl Nla) -> Vec<u8> {
-    let mut bytes = vec![0; nla.value_len()];
-    nla.emit_value(&mut bytes);
-    bytes
-}
-
 /// An attribute among others.
 pub(super) fn attribute(bytes: &[u8], wanted: u16) -> Option<Vec<u8>> {
-    let mut all = NlasIterator::new(bytes).flatten();
-    all.find(|nla: &NlaBuffer<&[u8]>| nla.kind() == wanted).map(|nla| nla.value().to_vec())
+    attributes(bytes).find(|(kind, _)| *kind == wanted).map(|(_, value)| value.to_vec())
 }
 
 /// The options of a kind that the library does not know.
@@ -91,7 +84,7 @@ fn options(message: &TcMessage) -> Option<Vec<u8>> {
     message.attributes.iter().find_map(|attribute| {
         let TcAttribute::Options(options) = attribute else { return None };
         options.iter().find_map(|option| match option {
-            TcOption::Other(nla) => Some(bytes_of(nla)),
+            TcOption::Other(nla) => Some(nla.value().to_vec()),
             _ => None,
         })
     })
@@ -136,16 +129,13 @@ impl Tbf {
         put(1, &[ETHERNET]);
         put(RATE_AT, &rate.to_ne_bytes());
         put(2 * RATESPEC, &self.limit.to_ne_bytes());
-        let mut attributes = vec![
-            DefaultNla::new(TCA_TBF_PARMS, parameters),
-            DefaultNla::new(TCA_TBF_BURST, self.burst.to_ne_bytes().to_vec()),
-        ];
+
+        let mut bytes = Vec::new();
+        put_attribute(&mut bytes, TCA_TBF_PARMS, &parameters);
+        put_attribute(&mut bytes, TCA_TBF_BURST, &self.burst.to_ne_bytes());
         if self.rate > u64::from(u32::MAX) {
-            attributes.push(DefaultNla::new(TCA_TBF_RATE64, self.rate.to_ne_bytes().to_vec()));
+            put_attribute(&mut bytes, TCA_TBF_RATE64, &self.rate.to_ne_bytes());
         }
-        let attributes = attributes.as_slice();
-        let mut bytes = vec![0; attributes.buffer_len()];
-        attributes.emit(&mut bytes);
         bytes
     }
 
@@ -192,7 +182,7 @@ impl Netlink {
             })
         };
         let what = format!("list the queueing disciplines of link {index}");
-        self.list(what, move |handle| handle.qdisc().get().index(wanted).execute(), read).await
+        self.list(what, |handle| handle.qdisc().dump().execute(), read).await
     }
 
     /// Ceiling, in bytes a second, of the `htb` class `1:<minor>` of a link; ovs-vswitchd gives queue n class n + 1.
@@ -203,7 +193,7 @@ impl Netlink {
         let wanted = signed(index)?;
         let read = move |message: TcMessage| {
             let header = &message.header;
-            let is_it = header.index == wanted && header.handle == (TcHandle { major: 1, minor });
+            let is_it = header.index == wanted && header.handle == TcHandle::new(1, minor);
             if !is_it || kind_of(&message) != "htb" {
                 return None;
             }
@@ -211,7 +201,11 @@ impl Netlink {
             long_one.or_else(|| word(&option(&message, TCA_HTB_PARMS)?, RATESPEC + RATE_AT).map(u64::from))
         };
         let what = format!("list the traffic classes of link {index}");
-        let request = move |handle: rtnetlink::Handle| handle.traffic_class(wanted).get().execute();
+        let request = move |handle: rtnetlink::Handle| {
+            let mut request = handle.traffic_class().dump();
+            request.message_mut().header.index = wanted;
+            request.execute()
+        };
         Ok(self.list(what, request, read).await?.pop())
     }
 
@@ -222,13 +216,13 @@ impl Netlink {
     pub async fn set_tbf(&self, index: u32, major: u16, tbf: &Tbf) -> Result<()> {
         let mut message = TcMessage::with_index(signed(index)?);
         message.header.parent = TcHandle::ROOT;
-        message.header.handle = TcHandle { major, minor: 0 };
+        message.header.handle = TcHandle::new(major, 0);
         message.attributes = vec![
             TcAttribute::Kind("tbf".to_owned()),
             TcAttribute::Other(DefaultNla::new(TCA_OPTIONS, tbf.options())),
         ];
         let flags = NLM_F_CREATE | NLM_F_REPLACE;
-        let message = RouteNetlinkMessage::NewQueueDiscipline(message);
+        let message = RouteNetlinkMessage::NewQdisc(message);
         self.acknowledged(message, flags, format!("set a tbf qdisc on link {index}")).await
     }
 
@@ -239,8 +233,8 @@ impl Netlink {
     pub async fn delete_root_qdisc(&self, index: u32, major: u16) -> Result<()> {
         let mut message = TcMessage::with_index(signed(index)?);
         message.header.parent = TcHandle::ROOT;
-        message.header.handle = TcHandle { major, minor: 0 };
-        let message = RouteNetlinkMessage::DelQueueDiscipline(message);
+        message.header.handle = TcHandle::new(major, 0);
+        let message = RouteNetlinkMessage::DelQdisc(message);
         match self.acknowledged(message, 0, format!("delete the root qdisc of link {index}")).await {
             Err(error) if error.is_missing() || error.errno() == Some(libc::EINVAL) => Ok(()),
             result => result,

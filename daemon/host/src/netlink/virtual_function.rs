@@ -4,7 +4,7 @@ use futures::StreamExt;
 use rtnetlink::LinkUnspec;
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::link::{
-    LinkAttribute, LinkExtentMask, LinkVfInfo, VfInfo, VfInfoMac, VfInfoRate, VfInfoVlan,
+    LinkAttribute, LinkExtMask, LinkVfInfo, VfInfo, VfInfoMac, VfInfoRate, VfInfoVlan,
 };
 
 use super::{Error, Mac, Netlink, Result};
@@ -26,9 +26,9 @@ impl Netlink {
     /// # Errors
     /// If the link does not exist.
     pub async fn vf_settings(&self, index: u32, number: u32) -> Result<Vec<VfSetting>> {
-        let mask = vec![LinkExtentMask::Vf, LinkExtentMask::SkipStats];
+        let mask = LinkExtMask::Vf | LinkExtMask::SkipStats;
         let request =
-            self.handle.link().get().match_index(index).set_filter_mask(AddressFamily::Unspec, mask);
+            self.handle.link().dump().match_ifindex(index).set_filter_mask(AddressFamily::Unspec, mask);
         let message = std::pin::pin!(request.execute()).next().await.transpose();
         let message =
             message.map_err(|error| Error::netlink(format!("read the VFs of link {index}"), error))?;
@@ -51,7 +51,11 @@ impl Netlink {
     /// If the driver refuses it.
     pub async fn set_vf(&self, index: u32, number: u32, setting: VfSetting) -> Result<()> {
         let (info, what) = match setting {
-            VfSetting::Mac(mac) => (VfInfo::Mac(VfInfoMac::new(number, &mac.0)), format!("MAC {mac}")),
+            VfSetting::Mac(mac) => {
+                let info = VfInfoMac::new(number, &mac.0)
+                    .map_err(|error| Error::io(format!("encode MAC {mac}"), std::io::Error::other(error)))?;
+                (VfInfo::Mac(info), format!("MAC {mac}"))
+            }
             VfSetting::Vlan(id, priority) => {
                 (VfInfo::Vlan(VfInfoVlan::new(number, id, priority)), format!("VLAN {id}"))
             }
@@ -59,8 +63,11 @@ impl Netlink {
                 (VfInfo::Rate(VfInfoRate::new(number, lowest, highest)), format!("rate {highest} Mbit/s"))
             }
         };
-        let list = LinkAttribute::VfInfoList(vec![LinkVfInfo(vec![info])]);
-        let message = LinkUnspec::new_with_index(index).append_extra_attribute(list).build();
+
+        let mut function = LinkVfInfo::default();
+        function.0.push(info);
+        let list = LinkAttribute::VfInfoList(vec![function]);
+        let message = LinkUnspec::new_with_ifindex(index).append_attribute(list).build();
         self.change(message, format!("set {what} of VF {number}")).await
     }
 }

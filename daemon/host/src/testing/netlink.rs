@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 use rtnetlink::packet_route::address::{
-    AddressAttribute, AddressFlags, AddressHeaderFlags, AddressMessage, CacheInfo,
+    AddressAttribute, AddressCacheInfo, AddressFlags, AddressHeaderFlags, AddressMessage,
 };
 use rtnetlink::packet_route::route::RouteMessage;
 use rtnetlink::{AddressMessageBuilder, RouteMessageBuilder};
@@ -19,18 +19,18 @@ pub(crate) fn address_message(net: &str) -> AddressMessage {
     let net: IpNet = net.parse().unwrap();
     let mut message = match net.addr() {
         IpAddr::V4(ip) => AddressMessageBuilder::<std::net::Ipv4Addr>::new()
-            .index(NIC)
+            .ifindex(NIC)
             .address(ip, net.prefix_len())
             .build(),
         IpAddr::V6(ip) => AddressMessageBuilder::<std::net::Ipv6Addr>::new()
-            .index(NIC)
+            .ifindex(NIC)
             .address(ip, net.prefix_len())
             .build(),
     };
     message.header.flags = AddressHeaderFlags::Permanent;
     message.attributes.push(AddressAttribute::Label("eth1:1".into()));
-    message.attributes.push(AddressAttribute::Flags(AddressFlags::Permanent | AddressFlags::Noprefixroute));
-    let mut fate = CacheInfo::default();
+    message.attributes.push(AddressAttribute::Flags(AddressFlags::Permanent | AddressFlags::NoPrefixRoute));
+    let mut fate = AddressCacheInfo::default();
     fate.ifa_valid = 3600;
     message.attributes.push(AddressAttribute::CacheInfo(fate));
     message
@@ -44,14 +44,13 @@ pub(crate) fn route_message(destination: &str, gateway: Option<&str>, protocol: 
         protocol,
         ..Route::new(destination.parse().unwrap())
     };
-    let mut builder = RouteMessageBuilder::<IpAddr>::new()
+    let mut builder = RouteMessageBuilder::<IpAddr>::new_static()
         .destination_prefix(route.destination.addr(), route.destination.prefix_len())
-        .unwrap()
         .table_id(route.table)
         .protocol(route.protocol.into())
         .output_interface(NIC);
     if let Some(gateway) = route.gateway {
-        builder = builder.gateway(gateway).unwrap();
+        builder = builder.gateway(gateway);
     }
     builder.build()
 }

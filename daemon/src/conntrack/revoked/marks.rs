@@ -54,8 +54,8 @@ fn datagram(tuple: &Tuple) -> Vec<u8> {
 
 /// The Internet checksum of parts of even length. It is never 0, which in UDP means none.
 fn checksum(parts: &[&[u8]]) -> [u8; 2] {
-    let words = parts.iter().flat_map(|part| part.chunks_exact(2));
-    let sum: u32 = words.map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]]))).sum();
+    let words = parts.iter().flat_map(|part| part.as_chunks().0);
+    let sum: u32 = words.map(|pair| u32::from(u16::from_be_bytes(*pair))).sum();
     let [_, _, high, low] = (0xffff - sum % 0xffff).to_be_bytes();
     [high, low]
 }

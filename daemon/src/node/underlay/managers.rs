@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use zbus::Connection;
-use zbus::zvariant::OwnedObjectPath;
+use zbus::OwnedObjectPath;
 
 use super::not_yet;
 use crate::node::init::StepError;

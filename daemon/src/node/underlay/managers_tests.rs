@@ -1,8 +1,8 @@
 use std::sync::{Arc, Mutex};
 
 use super::*;
-use tokio::net::UnixStream;
-use zbus::zvariant::ObjectPath;
+use std::os::unix::net::UnixStream;
+use zbus::ObjectPath;
 
 /// The properties of a fake device.
 #[derive(Clone, Copy)]
@@ -117,20 +117,14 @@ async fn network_manager(
     let guid = zbus::Guid::generate();
     let mut server = zbus::connection::Builder::unix_stream(theirs)
         .server(guid)
-        .unwrap()
         .p2p()
         .serve_at("/org/freedesktop/DBus", Bus { runs })
-        .unwrap()
         .serve_at(ROOT, Manager { version, devices: devices.clone() })
-        .unwrap()
-        .serve_at("/org/freedesktop/NetworkManager/IP4Config/1", Config { devices: devices.clone() })
-        .unwrap();
+        .serve_at("/org/freedesktop/NetworkManager/IP4Config/1", Config { devices: devices.clone() });
     for number in 0..fakes.len() {
         server = server
             .serve_at(path(number), Device { number, devices: devices.clone() })
-            .unwrap()
-            .serve_at(path(number), Vlan { number, devices: devices.clone() })
-            .unwrap();
+            .serve_at(path(number), Vlan { number, devices: devices.clone() });
     }
     let client = zbus::connection::Builder::unix_stream(ours).p2p();
     let (server, client) = tokio::join!(server.build(), client.build());

@@ -46,8 +46,6 @@ pub(crate) struct Api(kube::Client);
 
 impl Api {
     pub(crate) async fn connect(kubeconfig: &Path) -> Result<Self> {
-        // Fails only if a provider is already installed.
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let file = Kubeconfig::read_from(kubeconfig)?;
         let config = kube::Config::from_custom_kubeconfig(file, &KubeConfigOptions::default()).await?;
         let minute = Duration::from_secs(60);

@@ -7,7 +7,7 @@ use e2e::cluster::{Cluster, PATIENCE};
 use lab::api;
 use lab::progress::{Look, say, wait_for};
 use lab::run::capture_with_input;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use serde_json::{Value, json};

@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, ensure};
 use lab::api;
 use lab::checks::probe;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 pub use self::one_way::one_way_streams_follow_the_rules;
