@@ -2,9 +2,9 @@
 //!
 //! The netlink library knows few qdisc kinds, so options are encoded here following `linux/pkt_sched.h`.
 
-use netlink_packet_core::{DefaultNla, NLM_F_CREATE, NLM_F_REPLACE};
+use netlink_packet_core::{DefaultNla, NLM_F_CREATE, NLM_F_REPLACE, Nla};
 use rtnetlink::packet_route::RouteNetlinkMessage;
-use rtnetlink::packet_route::tc::{TcAttribute, TcHandle, TcMessage, TcOption};
+use rtnetlink::packet_route::tc::{TcAttribute, TcHandle, TcMessage};
 
 use super::wire::{attributes, put_attribute};
 use super::{Error, Netlink, Result};
@@ -81,12 +81,9 @@ pub(super) fn attribute(bytes: &[u8], wanted: u16) -> Option<Vec<u8>> {
 
 /// The options of a kind that the library does not know.
 fn options(message: &TcMessage) -> Option<Vec<u8>> {
-    message.attributes.iter().find_map(|attribute| {
-        let TcAttribute::Options(options) = attribute else { return None };
-        options.iter().find_map(|option| match option {
-            TcOption::Other(nla) => Some(nla.value().to_vec()),
-            _ => None,
-        })
+    message.attributes.iter().find_map(|attribute| match attribute {
+        TcAttribute::Other(options) if options.kind_bare() == TCA_OPTIONS => Some(options.value().to_vec()),
+        _ => None,
     })
 }
 
@@ -266,7 +263,7 @@ mod tests {
             let tbf = Tbf { rate, burst: 100_000, limit: 200_000 };
             let nla = DefaultNla::new(TCA_OPTIONS, tbf.options());
             let mut message = TcMessage::default();
-            message.attributes = vec![TcAttribute::Options(vec![TcOption::Other(nla)])];
+            message.attributes = vec![TcAttribute::Other(nla)];
             let read = Tbf::read(&message).unwrap();
             assert_eq!((read.rate, read.limit), (rate, 200_000));
         }
@@ -281,8 +278,8 @@ mod tests {
             bytes.extend(value.to_ne_bytes());
         }
         let mut message = TcMessage::default();
-        let options = TcOption::Other(DefaultNla::new(TCA_OPTIONS, bytes));
-        message.attributes = vec![TcAttribute::Kind("netem".to_owned()), TcAttribute::Options(vec![options])];
+        let options = TcAttribute::Other(DefaultNla::new(TCA_OPTIONS, bytes));
+        message.attributes = vec![TcAttribute::Kind("netem".to_owned()), options];
         message
     }
 
@@ -297,7 +294,7 @@ mod tests {
         let read = Netem { latency: 400_000_000_000, jitter: 7, ..read };
         assert_eq!(Netem::read(&netem([u32::MAX, 2000, u32::MAX / 2, 0, 0, 0], &exact)), Some(read));
         let mut short = netem(words, &[]);
-        short.attributes = vec![TcAttribute::Options(vec![TcOption::Other(DefaultNla::new(2, vec![1; 20]))])];
+        short.attributes = vec![TcAttribute::Other(DefaultNla::new(TCA_OPTIONS, vec![1; 20]))];
         assert_eq!(Netem::read(&short), None);
     }
 }
