@@ -16,7 +16,7 @@ TEST_PROGRAMS := --workspace --bins --profile test
 # What `make e2e` runs: modules, MODULE::PREFIX, or @PART of tests/e2e/plan.txt.
 E2E_FILES ?= @test @ci
 # The parts of `make test-extended`. Each is a target test-PART.
-PARTS ?= features combined faults ipv4 ipv6 start kind k3s rke2 ha nodes overload upgrade migrate plugins platforms versions package uml kernel datapath traffic ipvs ipsec wireguard evpn kubeadm cilium ovn secondary kubevirt egress racks interconnection storage dpdk sriov
+PARTS ?= features combined faults ipv4 ipv6 start kind k3s rke2 ha nodes overload upgrade migrate plugins platforms versions package uml kernel datapath meters ipvs ipsec wireguard kubeadm cilium ovn secondary kubevirt egress racks interconnection storage dpdk sriov
 # The default SUITEs are those of docs/reference/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol services affinity networking cyclonus1 cyclonus2 anp cnp
 # The daemon tests that depend on the datapath, for `make test-kernel`.
@@ -46,7 +46,7 @@ export CARGO_TERM_COLOR ?= never
 # An error's context says where it arose; a backtrace would bury it.
 export RUST_LIB_BACKTRACE ?= 0
 
-.PHONY: $(DISTRIBUTIONS) $(LIFECYCLE) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-uml test-sriov test-datapath test-traffic test-ipvs test-ipsec test-wireguard test-evpn test-kubeadm test-cilium build prepare basic-tools e2e-main ci lint-compiled lint-sources lint-tools check-unit doctests site list-parts qualify advisories
+.PHONY: $(DISTRIBUTIONS) $(LIFECYCLE) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-uml test-sriov test-datapath test-meters test-ipvs test-ipsec test-wireguard test-kubeadm test-cilium build prepare basic-tools e2e-main ci lint-compiled lint-sources lint-tools check-unit doctests site list-parts qualify advisories
 .PHONY: release image image-dpdk help kind kind-down lab lab-down check test lint unit e2e test-kernel conformance fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
@@ -195,7 +195,7 @@ $(DISTRIBUTIONS): test-%: $(LAB) tools
 $(LIFECYCLE): test-%: $(LAB) tools
 	@$(NEXTEST) --profile lab --test lifecycle --no-capture $*::
 
-test-datapath test-traffic test-ipvs test-ipsec test-wireguard test-evpn test-kubeadm test-cilium: test-%: $(LAB) tools
+test-datapath test-meters test-ipvs test-ipsec test-wireguard test-kubeadm test-cilium: test-%: $(LAB) tools
 	@$(NEXTEST) --profile lab --test lifecycle --no-capture kernel::$*::
 
 # The profile that releases ship. WEIR_LAB_PROFILE=dev compiles much faster.

@@ -22,7 +22,6 @@ pub mod flood;
 pub mod flow;
 pub mod frames;
 pub mod frr;
-pub mod full_size;
 pub mod inventory;
 pub mod lifecycle;
 pub mod load;

@@ -1,18 +1,18 @@
-//! `examples/vpc-bgp/` and `examples/evpn.yaml`, with Debian's FRR as each tenant's router.
+//! `examples/vpc-bgp/`, with Debian's FRR as each tenant's router.
 
 use std::net::IpAddr;
 
 use anyhow::{Result, ensure};
 use lab::checks::example::{self, ready_pod};
-use lab::checks::probe::{self, Source, url};
+use lab::checks::probe::{Source, url};
 use lab::progress::{Look, wait_for};
 use lab::secondary::{self, Enabled};
 use lab::vlan::Vlan;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::cluster::{Cluster, PATIENCE};
 use crate::frr::Router;
-use crate::load_balancer::{expect_page, patch};
+use crate::load_balancer::expect_page;
 use crate::manifest::Manifest;
 use crate::servers::eventually;
 
@@ -195,58 +195,4 @@ pub fn pods(cluster: &Cluster) -> Result<String> {
     let output =
         "--output=jsonpath={.items[*].metadata.uid} {.items[*].status.containerStatuses[*].restartCount}";
     cluster.kubectl(&["-n", GATEWAYS, "get", "pods", output])
-}
-
-/// Turns EVPN on, changes its VNI and its route target, and deletes it, all in one pod.
-pub fn evpn_carries_packets(cluster: &Cluster) -> Result<()> {
-    let (site, _example) = (RED.route(cluster, Some(1016))?, apply(cluster, &["1-red"])?);
-    let pod = RED.pod(cluster)?;
-    eventually("the gateway to start", || RED.in_gateway(cluster, "pidof bgpd"))?;
-    let before = pods(cluster)?;
-    let evpn = Manifest::apply(cluster, &example::read("evpn.yaml", cluster.lab.plan.family)?)?;
-    patch(cluster, GATEWAYS, "veg/red", &json!({"spec": {"evpnConf": "red"}}))?;
-    expect_sessions(cluster, "veg/red", "True")?;
-    let tunnelled = || {
-        RED.expect_learned(cluster, &RED.site)?;
-        RED.expect_traffic(cluster)?;
-        let bytes = || {
-            anyhow::Ok(
-                RED.on_router(cluster, "cat /sys/class/net/vni/statistics/tx_bytes")?
-                    .trim()
-                    .parse::<u64>()?,
-            )
-        };
-        for server in RED.servers()? {
-            let sent = bytes()?;
-            let page = eventually("a large page", || {
-                probe::fetch(&cluster.lab, &pod, &url(server, 80, "/blob?20000"))
-            })?;
-            ensure!(
-                page.len() >= 20_000 && bytes()? > sent + 20_000,
-                "the page did not come through the tunnel"
-            );
-        }
-        Ok(())
-    };
-    tunnelled()?;
-
-    drop(site);
-    let _site = RED.route(cluster, Some(2016))?;
-    patch(cluster, "default", "evpn-conf/red", &json!({"spec": {"vni": 2016}}))?;
-    tunnelled()?;
-    patch(cluster, "default", "evpn-conf/red", &json!({"spec": {"routeTargets": ["65001:7"]}}))?;
-    RED.expect_learned(cluster, &[])?;
-    RED.expect_announced(cluster, &[])?;
-
-    // Without the VPN, nothing may leave through the external network itself.
-    drop(evpn);
-    expect_sessions(cluster, "veg/red", "False")?;
-    RED.on_router(
-        cluster,
-        &format!("ip route add {} via {} proto bgp", SUBNETS[0], RED.vlan.address(true, 120)),
-    )?;
-    crate::servers::blocked(cluster, &pod, &[RED.vlan.host(true)], 80)?;
-    crate::servers::blocked(cluster, &Source::Vlan(RED.vlan), &web()?[..1], 80)?;
-    ensure!(pods(cluster)? == before, "the gateway's pod has restarted");
-    Ok(())
 }

@@ -15,6 +15,7 @@ use e2e::vpc_bgp::{self, BLUE, FILTERED, GATEWAYS, RED, SUBNETS, expect_sessions
 use e2e::workload::Namespace;
 use e2e::{apply, cluster_test};
 use lab::api;
+use lab::checks::example;
 use lab::checks::probe::{self, Source};
 use serde_json::json;
 
@@ -194,7 +195,57 @@ fn announce_addresses(cluster: &Cluster) -> Result<()> {
     RED.expect_announced(cluster, &SUBNETS)
 }
 
+/// Turns EVPN on, changes its VNI and its route target, and deletes it, all in one pod.
 #[apply(cluster_test)]
 fn evpn_carries_packets(cluster: &Cluster) -> Result<()> {
-    vpc_bgp::evpn_carries_packets(cluster)
+    let (site, _example) = (RED.route(cluster, Some(1016))?, vpc_bgp::apply(cluster, &["1-red"])?);
+    let pod = RED.pod(cluster)?;
+    eventually("the gateway to start", || RED.in_gateway(cluster, "pidof bgpd"))?;
+    let before = vpc_bgp::pods(cluster)?;
+    let evpn = Manifest::apply(cluster, &example::read("evpn.yaml", cluster.lab.plan.family)?)?;
+    patch(cluster, GATEWAYS, "veg/red", &json!({"spec": {"evpnConf": "red"}}))?;
+    expect_sessions(cluster, "veg/red", "True")?;
+    let tunnelled = || {
+        RED.expect_learned(cluster, &RED.site)?;
+        RED.expect_traffic(cluster)?;
+        let bytes = || {
+            anyhow::Ok(
+                RED.on_router(cluster, "cat /sys/class/net/vni/statistics/tx_bytes")?
+                    .trim()
+                    .parse::<u64>()?,
+            )
+        };
+        for server in RED.servers()? {
+            let sent = bytes()?;
+            let page = eventually("a large page", || {
+                probe::fetch(&cluster.lab, &pod, &probe::url(server, 80, "/blob?20000"))
+            })?;
+            ensure!(
+                page.len() >= 20_000 && bytes()? > sent + 20_000,
+                "the page did not come through the tunnel"
+            );
+        }
+        Ok(())
+    };
+    tunnelled()?;
+
+    drop(site);
+    let _site = RED.route(cluster, Some(2016))?;
+    patch(cluster, "default", "evpn-conf/red", &json!({"spec": {"vni": 2016}}))?;
+    tunnelled()?;
+    patch(cluster, "default", "evpn-conf/red", &json!({"spec": {"routeTargets": ["65001:7"]}}))?;
+    RED.expect_learned(cluster, &[])?;
+    RED.expect_announced(cluster, &[])?;
+
+    // Without the VPN, nothing may leave through the external network itself.
+    drop(evpn);
+    expect_sessions(cluster, "veg/red", "False")?;
+    RED.on_router(
+        cluster,
+        &format!("ip route add {} via {} proto bgp", SUBNETS[0], RED.vlan.address(true, 120)),
+    )?;
+    blocked(cluster, &pod, &[RED.vlan.host(true)], 80)?;
+    blocked(cluster, &Source::Vlan(RED.vlan), &vpc_bgp::web()?[..1], 80)?;
+    ensure!(vpc_bgp::pods(cluster)? == before, "the gateway's pod has restarted");
+    Ok(())
 }

@@ -2,21 +2,33 @@
 
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, SYSTEM};
+use e2e::lifecycle::with_lab;
 use e2e::servers::{eventually, start};
 use e2e::workload::Namespace;
 use lab::checks::probe::{self, Source};
-use lab::progress::{Look, say, wait_for};
+use lab::progress::{Look, say, step, wait_for};
 use lab::vlan::Vlan;
 use lab::{api, install};
 use serde_json::json;
 
-use super::in_pod;
+use super::{LAB, create, in_pod};
 use crate::upgrade::{EXTERNAL_GATEWAY, connect_vpc};
 
 /// Open vSwitch before 3.5.3 loses all meters in a restart from about 1,018 on.
 const METERS: usize = 1100;
 
-pub(super) fn many_survive_a_restart(cluster: &Cluster) -> Result<()> {
+#[test]
+fn they_limit_a_flood_and_survive_a_restart() -> Result<()> {
+    with_lab(LAB, create, |cluster| {
+        // The kubelet's probes would keep the guests busy.
+        cluster.kubectl(&["-n", SYSTEM, "scale", "deployment/coredns", "--replicas=0"])?;
+
+        step("a ping flood", || a_ping_flood_obeys_a_routers_limit(cluster))?;
+        step("many meters", || many_survive_a_restart(cluster))
+    })
+}
+
+fn many_survive_a_restart(cluster: &Cluster) -> Result<()> {
     let node = cluster.lab.node("n2")?;
     let count = || {
         let dump = cluster.in_switch(&node, &["ovs-ofctl", "-O", "OpenFlow15", "dump-meters", "br-int"])?;
@@ -52,7 +64,7 @@ pub(super) fn many_survive_a_restart(cluster: &Cluster) -> Result<()> {
     cluster.in_central(&["ovn-nbctl", "qos-del", "join"]).map(drop)
 }
 
-pub(super) fn a_ping_flood_obeys_a_routers_limit(cluster: &Cluster) -> Result<()> {
+fn a_ping_flood_obeys_a_routers_limit(cluster: &Cluster) -> Result<()> {
     const SECONDS: f64 = 20.0;
     const BYTES: f64 = 1300.0;
 

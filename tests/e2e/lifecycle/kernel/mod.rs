@@ -3,14 +3,11 @@
 mod cilium;
 mod data_plane;
 mod datapath;
-mod egress;
-mod evpn;
 mod ipsec;
 mod ipvs;
 mod kubeadm;
 mod meters;
 mod pings;
-mod traffic;
 mod wireguard;
 
 use std::collections::BTreeMap;

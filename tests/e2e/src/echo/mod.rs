@@ -18,7 +18,7 @@ use lab::checks::probe::PodView;
 use lab::state::Node;
 use lab::{kernel, netns, node};
 
-pub(crate) use self::streams::{Datagrams, Streams};
+pub use self::streams::{Datagrams, Streams};
 pub use self::table::serve;
 use self::table::{Opening, Request, Table};
 use crate::cluster::Cluster;
@@ -76,7 +76,7 @@ impl Drop for Machine {
 type Shared = Rc<RefCell<Machine>>;
 
 /// Finds the places of one lab.
-pub(crate) struct Places<'a> {
+pub struct Places<'a> {
     cluster: &'a Cluster,
     own: Shared,
     guests: BTreeMap<String, Shared>,
@@ -84,17 +84,17 @@ pub(crate) struct Places<'a> {
 
 impl<'a> Places<'a> {
     /// Starts nothing yet.
-    pub(crate) fn new(cluster: &'a Cluster) -> Self {
+    pub fn new(cluster: &'a Cluster) -> Self {
         Self { cluster, own: Rc::new(Machine::Own(Table::default()).into()), guests: BTreeMap::new() }
     }
 
     /// The host `out`, `vlan100` or `vlan200`.
-    pub(crate) fn host(&self, name: &str) -> Place {
+    pub fn host(&self, name: &str) -> Place {
         Place { machine: self.own.clone(), netns: netns::path(&self.cluster.lab.plan.netns(name)) }
     }
 
     /// A node's own network.
-    pub(crate) fn node(&mut self, name: &str) -> Result<Place> {
+    pub fn node(&mut self, name: &str) -> Result<Place> {
         let node = self.cluster.lab.node(name)?;
         if !kernel::is_guest(&self.cluster.lab, &node) {
             return Ok(self.host(name));
@@ -103,7 +103,7 @@ impl<'a> Places<'a> {
     }
 
     /// A pod. On a guest, no other pod of that node may have its IPv4 address.
-    pub(crate) fn pod(&mut self, pod: &PodView) -> Result<Place> {
+    pub fn pod(&mut self, pod: &PodView) -> Result<Place> {
         let cluster = self.cluster;
         let node = cluster.lab.node(&pod.node)?;
         if !kernel::is_guest(&cluster.lab, &node) {
@@ -129,14 +129,14 @@ impl<'a> Places<'a> {
 
 /// A network namespace.
 #[derive(Clone)]
-pub(crate) struct Place {
+pub struct Place {
     machine: Shared,
     netns: PathBuf,
 }
 
 impl Place {
     /// Makes its new TCP connections retransmit every two seconds. One that pauses for a minute shows nothing about its path.
-    pub(crate) fn limit_backoff(&self) -> Result<()> {
+    pub fn limit_backoff(&self) -> Result<()> {
         self.machine.borrow_mut().handle(Request::LimitBackoff { netns: self.netns.clone() }).map(drop)
     }
 

@@ -12,13 +12,13 @@ use crate::servers::eventually;
 
 /// The bytes of one protocol.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Counts {
+pub struct Counts {
     /// What the client tried to send.
-    pub(crate) sent: usize,
+    pub sent: usize,
     /// What reached the server.
-    pub(crate) arrived: usize,
+    pub arrived: usize,
     /// What returned to the client.
-    pub(crate) echoed: usize,
+    pub echoed: usize,
 }
 
 /// A client's socket and the server's.
@@ -61,19 +61,19 @@ impl Route {
 }
 
 /// Both protocols to one address and port.
-pub(crate) struct Streams {
+pub struct Streams {
     route: Route,
     tcp_ends: Ends,
     udp_ends: Ends,
     /// Since the last reset.
-    pub(crate) tcp: Counts,
+    pub tcp: Counts,
     /// Since the last reset.
-    pub(crate) udp: Counts,
+    pub udp: Counts,
 }
 
 impl Streams {
     /// Waits until the client reaches a server at `listen` by connecting to `to`.
-    pub(crate) fn open(client: &Place, to: SocketAddr, server: &Place, listen: SocketAddr) -> Result<Self> {
+    pub fn open(client: &Place, to: SocketAddr, server: &Place, listen: SocketAddr) -> Result<Self> {
         let route = Route { client: client.clone(), to, server: server.clone(), listen };
         let tcp_ends = route.connect()?;
         let udp_ends = Ends {
@@ -85,40 +85,40 @@ impl Streams {
     }
 
     /// Replaces a TCP connection that was blocked, since its next retransmission may be a minute away.
-    pub(crate) fn reconnect(&mut self) -> Result<()> {
+    pub fn reconnect(&mut self) -> Result<()> {
         self.tcp_ends = self.route.connect()?;
         Ok(())
     }
 
     /// Sets all counts to 0.
-    pub(crate) fn reset_counts(&mut self) {
+    pub fn reset_counts(&mut self) {
         self.tcp = Counts::default();
         self.udp = Counts::default();
     }
 
     /// Writes to the connection.
-    pub(crate) fn send_tcp(&mut self, bytes: usize) -> Result<()> {
+    pub fn send_tcp(&mut self, bytes: usize) -> Result<()> {
         self.tcp_ends.send(bytes, &mut self.tcp)
     }
 
     /// Sends one datagram.
-    pub(crate) fn send_udp(&mut self, bytes: usize) -> Result<()> {
+    pub fn send_udp(&mut self, bytes: usize) -> Result<()> {
         self.udp_ends.send(bytes, &mut self.udp)
     }
 
     /// Echoes what has reached the server, and counts what has returned to the client.
-    pub(crate) fn receive(&mut self) -> Result<()> {
+    pub fn receive(&mut self) -> Result<()> {
         self.tcp_ends.receive(&mut self.tcp)?;
         self.udp_ends.receive(&mut self.udp)
     }
 }
 
 /// UDP in one direction, for a path that may be closed from the start.
-pub(crate) struct Datagrams(Ends);
+pub struct Datagrams(Ends);
 
 impl Datagrams {
     /// Sends nothing yet.
-    pub(crate) fn open(client: &Place, to: SocketAddr, server: &Place, listen: SocketAddr) -> Result<Self> {
+    pub fn open(client: &Place, to: SocketAddr, server: &Place, listen: SocketAddr) -> Result<Self> {
         Ok(Self(Ends {
             client: client.open(Opening::UdpClient, to)?,
             server: server.open(Opening::UdpServer, listen)?,
@@ -126,7 +126,7 @@ impl Datagrams {
     }
 
     /// Sends one more, and returns whether any has arrived since the last call.
-    pub(crate) fn send(&self) -> Result<bool> {
+    pub fn send(&self) -> Result<bool> {
         self.0.client.send(1)?;
         Ok(self.0.server.receive(false)? > 0)
     }

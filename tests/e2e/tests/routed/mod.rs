@@ -1,5 +1,6 @@
 //! `examples/routed/`: namespaces that a label isolates.
 
+mod access;
 mod changes;
 mod neighbors;
 mod parity;
@@ -30,7 +31,7 @@ fn labelled_namespaces_are_isolated(cluster: &Cluster) -> Result<()> {
 
 #[apply(cluster_test)]
 fn each_grant_opens_only_its_own_paths(cluster: &Cluster) -> Result<()> {
-    e2e::routed::each_grant_opens_only_its_own_paths(cluster)
+    access::each_grant_opens_only_its_own_paths(cluster)
 }
 
 #[apply(cluster_test)]
@@ -42,7 +43,7 @@ fn the_grants_hold_without_kube_proxy(cluster: &Cluster) -> Result<()> {
 
     let before = kube_proxy::mode(lab);
     kube_proxy::set(lab, Mode::None)?;
-    e2e::routed::each_grant_opens_only_its_own_paths(cluster).and(kube_proxy::set(lab, before))
+    access::each_grant_opens_only_its_own_paths(cluster).and(kube_proxy::set(lab, before))
 }
 
 #[apply(cluster_test)]

@@ -9,9 +9,9 @@ use lab::secondary;
 use lab::vlan::Vlan;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, PATIENCE};
-use crate::network::{Made, shell_pod, wait_condition};
-use crate::workload::Namespace;
+use e2e::cluster::{Cluster, PATIENCE};
+use e2e::network::{Made, shell_pod, wait_condition};
+use e2e::workload::Namespace;
 
 /// The name of the namespace, and the start of most others.
 pub(super) const NAME: &str = "full-size";
@@ -218,7 +218,7 @@ fn physical_networks(cluster: &Cluster, made: &mut Made<'_>) -> Result<()> {
     let nodes = format!("{NAME}-nodes");
     let cidr_block = plan.prefixes(Net::Management, 0).join(",");
     made.subnet(&nodes, json!({ "provider": "full-size.kube-system", "cidrBlock": cidr_block }))?;
-    let ips = crate::exposed::ranges(cluster, 100, 101);
+    let ips = e2e::exposed::ranges(cluster, 100, 101);
     made.object(
         "IPPool",
         "ippools",

@@ -13,10 +13,11 @@ use lab::progress::{say, scaled};
 use lab::vlan::Vlan;
 
 use self::networks::{ECHO, NAME, NODE_PORT, SERVICE_PORT, UNDERLAY_MODES};
-use crate::cluster::Cluster;
-use crate::echo::{Place, Places, Streams};
-use crate::load_balancer;
-use crate::network::views;
+use e2e::cluster::Cluster;
+use e2e::echo::{Place, Places, Streams};
+use e2e::load_balancer;
+use e2e::network::views;
+use e2e::{apply, cluster_test};
 
 const PHYSICAL_MTU: usize = 1500;
 /// Several segments or fragments.
@@ -91,7 +92,8 @@ const THROUGH_ROUTER: &[Path] = &[
 ];
 
 /// Sends small, full-size and fragmented datagrams, and TCP, over every path and in each family.
-pub fn every_path_carries_packets_of_any_size(cluster: &Cluster) -> Result<()> {
+#[apply(cluster_test)]
+fn every_path_carries_packets_of_any_size(cluster: &Cluster) -> Result<()> {
     networks::with(cluster, |namespace| {
         let mut ends =
             Ends { cluster, places: Places::new(cluster), pods: views(namespace)?, found: BTreeMap::new() };
@@ -164,7 +166,7 @@ impl Ends<'_> {
         Ok(match to {
             To::Server if server == "out" => (lab::outside::addresses(lab), ECHO),
             To::Server if server == "vlan100" => (networks::on_vlan(self.cluster, Vlan::V100, 2), ECHO),
-            To::Server => (crate::network::view(&self.pods, server)?.addresses.clone(), ECHO),
+            To::Server => (e2e::network::view(&self.pods, server)?.addresses.clone(), ECHO),
             To::ClusterIp => (probe::cluster_ips(lab, NAME, server)?, SERVICE_PORT),
             To::NodePort => {
                 let port = if server == "overlay" { NODE_PORT } else { NODE_PORT + 1 };

@@ -9,13 +9,13 @@ use lab::checks::routed::CLIENTS;
 use lab::plan::Net;
 use serde_json::{Value, json};
 
-use super::{RANGES, Routes, create, edit, service_spec, start, with_class};
-use crate::cluster::Cluster;
-use crate::echo::{Datagrams, Place, Places, Streams};
-use crate::network::Made;
-use crate::open_connections::INTERVAL;
-use crate::servers::eventually;
-use crate::workload::Namespace;
+use e2e::cluster::Cluster;
+use e2e::echo::{Datagrams, Place, Places, Streams};
+use e2e::network::Made;
+use e2e::open_connections::INTERVAL;
+use e2e::routed::{RANGES, Routes, create, edit, service_spec, start, with_class};
+use e2e::servers::eventually;
+use e2e::workload::Namespace;
 
 /// Each path has a port of its own, which is also its NodePort.
 const FIRST_PORT: u16 = 30_020;
@@ -141,7 +141,7 @@ fn destinations(
             spec["type"] = "LoadBalancer".into();
             spec["allocateLoadBalancerNodePorts"] = false.into();
             create(cluster, "Service", namespace, &name, spec)?;
-            return crate::load_balancer::addresses(cluster, namespace, &name);
+            return e2e::load_balancer::addresses(cluster, namespace, &name);
         }
         Via::NodePort => ("n2", "Cluster"),
         Via::LocalNodePort => ("n1", "Local"),
@@ -159,7 +159,7 @@ fn load_balancer_pool(cluster: &Cluster) -> Result<Made<'_>> {
     let network = cluster.lab.plan.prefixes(Net::Management, 0).join(",");
     made.subnet(name, json!({ "provider": "routed.kube-system", "cidrBlock": network }))?;
 
-    let ips = crate::exposed::ranges(cluster, 110, 111);
+    let ips = e2e::exposed::ranges(cluster, 110, 111);
     let pool = json!({ "subnet": name, "ips": ips, "loadBalancer": { "modes": ["layer2"], "namespaces": ["team-a"] } });
     made.object("IPPool", "ippools", name, pool)?;
     Ok(made)
@@ -221,7 +221,7 @@ impl Traffic {
 }
 
 /// Takes the class's grants away one by one. Each ends its own open connections, and no others.
-pub fn each_grant_opens_only_its_own_paths(cluster: &Cluster) -> Result<()> {
+pub(super) fn each_grant_opens_only_its_own_paths(cluster: &Cluster) -> Result<()> {
     let _pool = load_balancer_pool(cluster)?;
     with_class(cluster, || {
         let strangers = Namespace::create(cluster, "strangers")?;

@@ -1,6 +1,4 @@
-//! The class of `examples/routed/`, on either datapath.
-
-mod access;
+//! The class of `examples/routed/`.
 
 use anyhow::Result;
 use lab::checks::probe::{self, PodView, Source};
@@ -8,7 +6,6 @@ use lab::checks::{example, routed};
 use lab::{api, images};
 use serde_json::{Value, json};
 
-pub use self::access::each_grant_opens_only_its_own_paths;
 use crate::cluster::Cluster;
 use crate::manifest::Manifest;
 
