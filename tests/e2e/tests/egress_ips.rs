@@ -71,10 +71,9 @@ fn no_packet_has_another_source_through_churn_edits_and_restarts(cluster: &Clust
             cluster.kubectl(&["-n", PAYMENTS, "delete", "pod", "new"])?;
         }
 
-        edit(
-            cluster,
-            json!({ "destinationCIDRs": ["bank"], "podSelector": { "matchLabels": { "no": "pod" } } }),
-        )?;
+        let invalid =
+            json!({ "destinationCIDRs": ["bank"], "podSelector": { "matchLabels": { "no": "pod" } } });
+        api::unchecked(|| edit(cluster, invalid))?;
         expect_status(cluster, "is not a CIDR")?;
         cluster.kubectl(&[
             "-n",
