@@ -106,6 +106,7 @@ impl Ovs {
                     "external_ids",
                     "other_config",
                     "bridges",
+                    "datapaths",
                     "ovs_version",
                     "next_cfg",
                     "cur_cfg",
@@ -116,6 +117,8 @@ impl Ovs {
                 "Bridge",
                 ["name", "ports", "datapath_type", "external_ids", "other_config", "fail_mode", "mirrors"],
             )
+            .table("Datapath", ["ct_zones"])
+            .table("CT_Zone", ["limit"])
             .table("Mirror", ["name", "output_port", "select_all", "select_dst_port"])
             .table("Port", ["name", "interfaces", "external_ids", "qos", "tag", "trunks"])
             .table(

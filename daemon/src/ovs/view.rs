@@ -1,10 +1,10 @@
 //! Reading the local OVS database.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use ovsdb::{Replica, Row, Table, Uuid, Value};
+use ovsdb::{Atom, Replica, Row, Table, Uuid, Value};
 
 /// The database at one moment. Cheap to clone.
 #[derive(Clone, Default)]
@@ -146,6 +146,22 @@ impl View {
     /// All keys of `Open_vSwitch:external_ids`.
     pub fn root_external_ids(&self) -> impl Iterator<Item = (&str, &str)> {
         self.root().and_then(|root| root.get("external_ids")).into_iter().flat_map(Value::map_strings)
+    }
+
+    /// The limits of the kernel datapath's conntrack zones, where 0 is none.
+    pub(crate) fn kernel_zone_limits(&self) -> BTreeMap<u16, u32> {
+        let row = |table, uuid: &Atom| self.table(table)?.get(&uuid.as_uuid()?);
+        let zones = || {
+            let datapaths = self.root()?.get("datapaths")?.as_map()?;
+            let (_, kernel) = datapaths.iter().find(|(name, _)| name.as_str() == Some("system"))?;
+            row("Datapath", kernel)?.get("ct_zones")?.as_map()
+        };
+
+        let limit = |id: &Atom, zone: &Atom| {
+            let limit = row("CT_Zone", zone)?.get("limit")?.as_i64()?;
+            Some((id.as_i64()?.try_into().ok()?, limit.try_into().ok()?))
+        };
+        zones().into_iter().flat_map(|zones| zones.iter()).filter_map(|(id, zone)| limit(id, zone)).collect()
     }
 
     /// A bridge.

@@ -14,7 +14,9 @@ use crate::node::external::external_port::{ExternalPort, NetnsDir};
 use crate::node::external::layer2::Layer2;
 use crate::node::external::{bgp, egress_ips, external_arp, ipv6_eips, load_balancers, upstream_gateways};
 use crate::node::host_firewall::{HostFirewall, saved};
-use crate::node::tenants::{conntrack_size, forwarding, routed, service_links, shared_meters};
+use crate::node::tenants::{
+    conntrack_limits, conntrack_size, forwarding, routed, service_links, shared_meters,
+};
 use crate::node::underlay_lb::UnderlayLb;
 use crate::pod::domains;
 use crate::proxy;
@@ -25,7 +27,7 @@ impl Daemon {
     pub(super) fn start_features(&self, tasks: &mut Tasks, last: &mut Tasks) -> anyhow::Result<()> {
         let services = self.start_proxy(tasks);
         self.start_external(tasks, last, &services);
-        self.start_tenants(tasks, &services);
+        self.start_tenants(tasks, last, &services);
         self.start_policies(tasks, services)
     }
 
@@ -102,12 +104,13 @@ impl Daemon {
         tasks.keep("LoadBalancer address loop", layer2.run(changes.subscribe(), cancel.clone()));
     }
 
-    fn start_tenants(&self, tasks: &mut Tasks, services: &Arc<ProxyWatches>) {
+    fn start_tenants(&self, tasks: &mut Tasks, last: &mut Tasks, services: &Arc<ProxyWatches>) {
         let Self { flags, client, context, cancel, .. } = self;
         let segments = Arc::new(Reflector::new("routed-subnets"));
         let links = Arc::new(Reflector::new("service-links").optional());
 
         tasks.keep("conntrack size loop", conntrack_size::publish(context.clone(), flags.ovs_folder()));
+        last.keep("conntrack limit loop", conntrack_limits::run(context.ovs.clone(), cancel.clone()));
         tasks.keep("shared meter loop", shared_meters::run(context.cluster.clone(), flags.ovs_folder()));
         tasks.keep("client filter loop", forwarding::run(context.clone(), segments.clone(), flags.clone()));
         let routed = routed::run(context.clone(), segments.clone(), client.clone(), flags.ovs_folder());

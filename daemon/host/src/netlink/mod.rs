@@ -4,6 +4,7 @@
 //! leave this module.
 
 mod addr;
+mod blocking;
 mod dns_queue;
 mod error;
 mod exact;
@@ -27,6 +28,7 @@ mod tc;
 mod types;
 mod virtual_function;
 pub(crate) mod wire;
+mod zone_limits;
 
 pub use addr::Address;
 pub use dns_queue::{DnsQueue, QueuedPacket};
@@ -46,6 +48,7 @@ pub use sockets::{tcp_connection, tcp_listeners};
 pub use tc::{Netem, Tbf};
 pub use types::Mac;
 pub use virtual_function::VfSetting;
+pub use zone_limits::ZoneLimits;
 
 use std::time::Duration;
 

@@ -1,13 +1,14 @@
 //! Connection tracking entries, and the generation of the nftables ruleset.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use libc::NETLINK_NETFILTER;
-use netlink_packet_core::{NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST};
-use rtnetlink::sys::Socket;
+use netlink_packet_core::{NLM_F_ACK, NLM_F_DUMP};
 
-use super::wire::{DONE, ERROR, attributes, messages, put_attribute, put_message};
-use super::{Error, Result};
+use super::Result;
+use super::blocking::BlockingSocket;
+use super::wire::{attributes, put_attribute};
 
 /// `NFNL_SUBSYS_CTNETLINK << 8 | IPCTNL_MSG_CT_*`.
 const GET_FLOWS: u16 = (1 << 8) | 1;
@@ -23,9 +24,12 @@ const PROTOCOL_STATE: u16 = 4;
 const MARK: u16 = 8;
 pub(super) const ID: u16 = 12;
 const ZONE: u16 = 18;
-/// `IPS_SEEN_REPLY` and `TCP_CONNTRACK_ESTABLISHED`.
+/// `IPS_SEEN_REPLY`.
 const SEEN_REPLY: u32 = 2;
+/// `TCP_CONNTRACK_*`.
 const ESTABLISHED: u8 = 3;
+const TIME_WAIT: u8 = 7;
+const CLOSE: u8 = 8;
 /// `NLA_F_NESTED`.
 const NESTED: u16 = 0x8000;
 
@@ -60,6 +64,16 @@ fn number(bytes: &[u8], wanted: u16) -> u32 {
     attribute(bytes, wanted).and_then(|value| value.try_into().ok()).map_or(0, u32::from_be_bytes)
 }
 
+fn zone(entry: &[u8]) -> u16 {
+    attribute(entry, ZONE).and_then(|zone| zone.try_into().ok()).map_or(0, u16::from_be_bytes)
+}
+
+/// Entries of other protocols have none.
+fn tcp_state(entry: &[u8]) -> Option<u8> {
+    let tcp = attribute(attribute(entry, PROTOCOL_STATE)?, 1)?;
+    attribute(tcp, 1)?.first().copied()
+}
+
 /// Reads `CTA_TUPLE_IP` and `CTA_TUPLE_PROTO`.
 fn tuple(bytes: &[u8]) -> Option<(u8, Tuple)> {
     let (addresses, transport) = (attribute(bytes, 1)?, attribute(bytes, 2)?);
@@ -77,14 +91,13 @@ fn tuple(bytes: &[u8]) -> Option<(u8, Tuple)> {
 impl Flow {
     pub(super) fn parse(bytes: &[u8]) -> Option<Self> {
         let (protocol, original) = tuple(attribute(bytes, ORIGINAL)?)?;
-        let zone = attribute(bytes, ZONE).and_then(|zone| zone.try_into().ok()).map_or(0, u16::from_be_bytes);
-        Some(Self { protocol, original, reply: tuple(attribute(bytes, REPLY)?)?.1, zone })
+        Some(Self { protocol, original, reply: tuple(attribute(bytes, REPLY)?)?.1, zone: zone(bytes) })
     }
 }
 
 /// A blocking netfilter socket of one namespace.
 #[derive(Debug)]
-pub struct Netfilter(Socket);
+pub struct Netfilter(BlockingSocket);
 
 impl Netfilter {
     /// Opens a socket in the calling thread's namespace.
@@ -92,8 +105,7 @@ impl Netfilter {
     /// # Errors
     /// If the socket cannot be opened.
     pub fn open() -> Result<Self> {
-        let socket = Socket::new(NETLINK_NETFILTER).and_then(|socket| socket.bind_auto().map(|_| socket));
-        socket.map(Self).map_err(|source| Error::io("open a netfilter socket", source))
+        BlockingSocket::open("open a netfilter socket", NETLINK_NETFILTER).map(Self)
     }
 
     /// A number that every nftables transaction changes.
@@ -102,7 +114,7 @@ impl Netfilter {
     /// If the kernel has no nftables.
     pub fn generation(&self) -> Result<u32> {
         let mut generation = 0;
-        self.request("read the nftables generation", GET_GENERATION, NLM_F_ACK, &[0; 4], |_, body| {
+        self.0.request("read the nftables generation", GET_GENERATION, NLM_F_ACK, &[0; 4], |_, body| {
             let id = attribute(body, GENERATION).and_then(|id| id.try_into().ok());
             generation = id.map_or(0, u32::from_be_bytes);
         })?;
@@ -122,7 +134,7 @@ impl Netfilter {
     /// # Errors
     /// If the netlink request fails.
     pub fn marked_flows(&self, mut each: impl FnMut(Flow, u32)) -> Result<()> {
-        self.request("list conntrack entries", GET_FLOWS, NLM_F_DUMP, &[0; 4], |_, body| {
+        self.0.request("list conntrack entries", GET_FLOWS, NLM_F_DUMP, &[0; 4], |_, body| {
             if let Some(flow) = Flow::parse(body) {
                 each(flow, number(body, MARK));
             }
@@ -134,15 +146,28 @@ impl Netfilter {
     /// # Errors
     /// If the netlink request fails.
     pub fn open_flows(&self, mut each: impl FnMut(Flow, u32)) -> Result<()> {
-        self.request("list conntrack entries", GET_FLOWS, NLM_F_DUMP, &[0; 4], |_, body| {
-            let tcp_state = attribute(body, PROTOCOL_STATE).and_then(|it| attribute(attribute(it, 1)?, 1));
+        self.0.request("list conntrack entries", GET_FLOWS, NLM_F_DUMP, &[0; 4], |_, body| {
             if number(body, STATUS) & SEEN_REPLY != 0
-                && tcp_state.is_none_or(|state| state == [ESTABLISHED])
+                && tcp_state(body).is_none_or(|state| state == ESTABLISHED)
                 && let Some(flow) = Flow::parse(body)
             {
                 each(flow, number(body, MARK));
             }
         })
+    }
+
+    /// The number of entries in each zone. Like the kernel's limits, it leaves out TCP connections that have ended.
+    ///
+    /// # Errors
+    /// If the netlink request fails.
+    pub fn count_by_zone(&self) -> Result<BTreeMap<u16, u32>> {
+        let mut counts = BTreeMap::new();
+        self.0.request("list conntrack entries", GET_FLOWS, NLM_F_DUMP, &[0; 4], |_, body| {
+            if !matches!(tcp_state(body), Some(TIME_WAIT | CLOSE)) {
+                *counts.entry(zone(body)).or_default() += 1;
+            }
+        })?;
+        Ok(counts)
     }
 
     /// Deletes the entries of both families that `stale` selects, and returns their number.
@@ -151,7 +176,7 @@ impl Netfilter {
     /// If a netlink request fails.
     pub fn delete_flows(&self, mut stale: impl FnMut(&Flow) -> bool) -> Result<usize> {
         let mut deletions = Vec::new();
-        self.request("list conntrack entries", GET_FLOWS, NLM_F_DUMP, &[0; 4], |family, body| {
+        self.0.request("list conntrack entries", GET_FLOWS, NLM_F_DUMP, &[0; 4], |family, body| {
             if Flow::parse(body).is_some_and(|flow| stale(&flow)) {
                 let mut deletion = vec![family, 0, 0, 0];
                 for (kind, value) in attributes(body) {
@@ -165,39 +190,11 @@ impl Netfilter {
             }
         })?;
         for deletion in &deletions {
-            match self.request("delete a conntrack entry", DELETE_FLOW, NLM_F_ACK, deletion, |_, _| {}) {
+            match self.0.request("delete a conntrack entry", DELETE_FLOW, NLM_F_ACK, deletion, |_, _| {}) {
                 Err(error) if !error.is_missing() => return Err(error),
                 _ => {}
             }
         }
         Ok(deletions.len())
-    }
-
-    /// Sends one request; `each` gets the address family and the attributes of each answer.
-    fn request(
-        &self,
-        operation: &str,
-        kind: u16,
-        flags: u16,
-        body: &[u8],
-        mut each: impl FnMut(u8, &[u8]),
-    ) -> Result<()> {
-        let failed = |source| Error::io(operation, source);
-        let mut request = Vec::new();
-        put_message(&mut request, kind, NLM_F_REQUEST | flags, body);
-        self.0.send(&request, 0).map_err(failed)?;
-
-        let mut buffer = vec![0; 1 << 16];
-        loop {
-            let length = self.0.recv(&mut buffer, 0).map_err(failed)?;
-            for message in messages(&buffer[..length]) {
-                match (message.kind, message.errno(), message.body) {
-                    (DONE, ..) | (ERROR, None | Some(0), _) => return Ok(()),
-                    (ERROR, Some(errno), _) => return Err(failed(std::io::Error::from_raw_os_error(errno))),
-                    (_, _, [family, _, _, _, attributes @ ..]) => each(*family, attributes),
-                    _ => {}
-                }
-            }
-        }
     }
 }

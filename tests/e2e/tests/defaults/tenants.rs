@@ -116,6 +116,8 @@ fn a_connection_ends_when_its_service_is_no_longer_shared(cluster: &Cluster) -> 
 struct Table<'a> {
     cluster: &'a Cluster,
     size: usize,
+    /// How many connections a flood opens.
+    flood: usize,
     former_size: Option<String>,
 }
 
@@ -129,12 +131,33 @@ impl<'a> Table<'a> {
     fn prepare(cluster: &'a Cluster) -> Result<Self> {
         if cluster.lab.datapath() == Datapath::Kernel {
             let size = std::fs::read_to_string("/proc/sys/net/netfilter/nf_conntrack_max")?.trim().parse()?;
-            return Ok(Self { cluster, size, former_size: None });
+            return Ok(Self { cluster, size, flood: size / 2, former_size: None });
         }
 
         let former = Self::appctl(cluster, &["dpctl/ct-get-maxconns"])?.trim().to_owned();
         Self::appctl(cluster, &["dpctl/ct-set-maxconns", &Self::SMALL.to_string()])?;
-        Ok(Self { cluster, size: Self::SMALL, former_size: Some(former) })
+        Ok(Self { cluster, size: Self::SMALL, flood: 2 * Self::SMALL, former_size: Some(former) })
+    }
+
+    fn expect_limit(&self, limit: usize) -> Result<()> {
+        let node = self.cluster.lab.node("n1")?;
+        eventually("the share to follow the table", || {
+            let limits = self
+                .cluster
+                .in_switch(&node, &["ovs-vsctl", "--bare", "--columns=limit", "list", "CT_Zone"])?;
+            ensure!(limits.lines().any(|line| line == limit.to_string()), "{limits}");
+            Ok(())
+        })
+    }
+
+    /// In the kernel, such a limit would slow every new connection.
+    fn expect_lifted(&self, limit: usize) -> Result<()> {
+        eventually("the daemon to take the limit out of the kernel", || {
+            let limits = Self::appctl(self.cluster, &["dpctl/ct-get-limits"])?;
+            let is_enforced = |limit| limits.contains(&format!("limit={limit},"));
+            ensure!(!is_enforced(limit) && !is_enforced(1), "{limits}");
+            Ok(())
+        })
     }
 }
 
@@ -149,8 +172,8 @@ impl Drop for Table<'_> {
 
 #[apply(cluster_test)]
 fn a_flood_of_connections_leaves_room_for_other_tenants(cluster: &Cluster) -> Result<()> {
-    /// Each socket sends to this many.
-    const PORTS: u16 = 8000;
+    /// Each socket sends to this many. OVN needs a datapath flow for each destination port, so more would slow the flood.
+    const PORTS: u16 = 50;
 
     with_class(cluster, || {
         let pods = [
@@ -161,27 +184,39 @@ fn a_flood_of_connections_leaves_room_for_other_tenants(cluster: &Cluster) -> Re
         ];
         let [noisy, sink, client, server] = start(cluster, pods)?;
         Host::pod(cluster, &server)?.serving(&[PORT])?;
+        Host::pod(cluster, &sink)?.serving(&[PORT])?;
         let table = Table::prepare(cluster)?;
 
         let any = if sink.addresses[0].is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
-        let sockets = (0..(2 * table.size).div_ceil(PORTS.into()))
-            .map(|_| servers::inside(cluster, &noisy, || Ok(UdpSocket::bind(any)?)))
-            .collect::<Result<Vec<_>>>()?;
-        let share = table.size / 4;
-        let limits = || Table::appctl(cluster, &["dpctl/ct-get-limits"]);
-        eventually("the share to follow the table", || {
-            ensure!(limits()?.contains(&format!("limit={share},")), "{}", limits()?);
+        let flood = || {
+            for _ in 0..table.flood / usize::from(PORTS) {
+                let socket = UdpSocket::bind(any)?;
+                for port in 1..=PORTS {
+                    socket.send_to(b"x", (sink.addresses[0], port))?;
+                }
+            }
             Ok(())
-        })?;
+        };
+
+        let share = table.size / 4;
+        let flooder = Host::pod(cluster, &noisy)?;
+        let expect_room = || {
+            if cluster.lab.datapath() == Datapath::Kernel {
+                table.expect_lifted(share)?;
+            }
+            flooder.expect((sink.addresses[0], PORT), Some("sink"))
+        };
+        table.expect_limit(share)?;
+        expect_room()?;
 
         eventually("the flood to use up its share", || {
-            for socket in &sockets {
-                (1..=PORTS).try_for_each(|port| socket.send_to(b"x", (sink.addresses[0], port)).map(drop))?;
-            }
-            ensure!(limits()?.contains(&format!("limit={share},count={share}")), "{}", limits()?);
-            Ok(())
+            flooder.run(flood)?;
+            closed(&flooder, &at_port(&sink.addresses[..1]))
         })?;
-        Host::pod(cluster, &client)?.ask((server.addresses[0], PORT)).map(drop)
+        Host::pod(cluster, &client)?.ask((server.addresses[0], PORT))?;
+
+        // The flood's entries expire.
+        expect_room()
     })
 }
 
