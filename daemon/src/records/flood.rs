@@ -14,7 +14,8 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use ovsdb::unixctl;
 use tokio::time::Instant;
 
 use super::ipfix::Sample;
@@ -93,6 +94,31 @@ impl Exemptions {
             [|it| Scope::From(it.addresses[0]), |it| Scope::To(it.addresses[1])];
         let narrow = scopes.into_iter().map(|scope| busiest(samples, scope)).find(is_few);
         narrow.unwrap_or_else(|| busiest(samples, |_| Scope::All))
+    }
+}
+
+/// The packets that the kernel has dropped because ovs-vswitchd was behind. They include those of new connections.
+#[derive(Default)]
+pub(super) struct LostUpcalls(Option<(u64, Instant)>);
+
+impl LostUpcalls {
+    /// An older reading says nothing about the present samples.
+    const RECENT: Duration = Duration::from_secs(10);
+
+    /// Whether there are more than at a recent call. `folder` has OVS's sockets.
+    pub(super) async fn have_grown(&mut self, folder: &Path) -> bool {
+        let read = Self::read(folder).await;
+        let lost = read.inspect_err(|error| tracing::debug!(%error, "failed to read the lost upcalls")).ok();
+
+        let before = std::mem::replace(&mut self.0, lost.map(|lost| (lost, Instant::now())));
+        before.is_some_and(|(count, at)| at.elapsed() < Self::RECENT && lost > Some(count))
+    }
+
+    async fn read(folder: &Path) -> Result<u64> {
+        let socket = unixctl::socket_of(folder, "ovs-vswitchd")?;
+        let shown = unixctl::call(&socket, "dpctl/show", &["system@ovs-system"], Self::RECENT).await?;
+        let lost = shown.split_whitespace().find_map(|word| word.strip_prefix("lost:"));
+        Ok(lost.context("dpctl/show has no count")?.parse()?)
     }
 }
 

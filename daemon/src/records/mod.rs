@@ -20,7 +20,7 @@ use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 
-use self::flood::{EXEMPTION, Exemptions};
+use self::flood::{EXEMPTION, Exemptions, LostUpcalls};
 use self::ipfix::{Parser, Sample};
 use self::ports::Ports;
 use self::ring::{Loss, Ring};
@@ -33,6 +33,8 @@ const RECEIVE_BUFFER: usize = 4 << 20;
 const MAX_RATE: usize = 20_000;
 /// The userspace datapath forwards and samples in one thread, which about 18,000 samples saturate on a 2 GHz core.
 const MAX_USERSPACE_RATE: usize = 12_000;
+/// From this rate on, samples are a flood if ovs-vswitchd cannot keep up, as on a node that is short of CPU.
+const BUSY_RATE: usize = 1000;
 const PAUSE: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_secs(10);
 
@@ -105,15 +107,29 @@ async fn collect(ring: &Mutex<Ring>, sources: &Sources) -> std::io::Result<()> {
     }
 }
 
+/// The samples of one second.
+enum Surge {
+    Flood(Vec<Sample>),
+    /// A flood only if the kernel is losing upcalls.
+    Busy(Vec<Sample>),
+}
+
 /// Stops sampling each flood or, failing that, pauses all sampling.
 async fn relieve(
-    mut floods: mpsc::Receiver<Vec<Sample>>,
+    mut floods: mpsc::Receiver<Surge>,
     folder: &Path,
     ring: &Mutex<Ring>,
     paused: &watch::Sender<bool>,
 ) {
     let mut exemptions = Exemptions::default();
-    while let Some(samples) = floods.recv().await {
+    let mut lost = LostUpcalls::default();
+    while let Some(surge) = floods.recv().await {
+        let samples = match surge {
+            Surge::Flood(samples) => samples,
+            Surge::Busy(samples) if lost.have_grown(folder).await => samples,
+            Surge::Busy(_) => continue,
+        };
+
         let until = |span: Duration| now() + span.as_secs().cast_signed();
         match exemptions.add(&samples, folder).await {
             Ok(()) => lock(ring).lose(Loss::Floods, 1, until(EXEMPTION)),
@@ -127,6 +143,7 @@ async fn relieve(
         }
         // What was sampled in the meantime is outdated.
         drop(floods.try_recv());
+        lost = LostUpcalls::default();
     }
 }
 
@@ -135,7 +152,7 @@ async fn receive(
     ring: &Mutex<Ring>,
     ovs: &Ovs,
     mut ports: watch::Receiver<Ports>,
-    flooded: &mpsc::Sender<Vec<Sample>>,
+    flooded: &mpsc::Sender<Surge>,
 ) -> std::io::Result<()> {
     let (mut parser, mut buffer, port) = (Parser::default(), vec![0; 1 << 16], socket.local_addr()?.port());
     let mut recent = Vec::new();
@@ -162,9 +179,12 @@ async fn receive(
                 let samples = std::mem::take(&mut recent);
                 let overflow = if samples.is_empty() { 0 } else { dropped_datagrams(port).saturating_sub(dropped) };
                 dropped += overflow;
-                let limit = if ovs.view().is_userspace() { MAX_USERSPACE_RATE } else { MAX_RATE };
+                let is_userspace = ovs.view().is_userspace();
+                let limit = if is_userspace { MAX_USERSPACE_RATE } else { MAX_RATE };
                 if samples.len() + overflow as usize >= limit {
-                    drop(flooded.try_send(samples));
+                    drop(flooded.try_send(Surge::Flood(samples)));
+                } else if !is_userspace && samples.len() >= BUSY_RATE {
+                    drop(flooded.try_send(Surge::Busy(samples)));
                 }
                 let mut ring = lock(ring);
                 ring.lose(Loss::Overflow, overflow, now());
