@@ -220,13 +220,13 @@ uml-%: $(LAB) tools
 
 test-uml: uml-e2e-main
 
-# Not nextest, which would boot a guest for each test.
+# Not nextest, which would boot a kernel for each test.
 DAEMON_TESTS = tests/tools/nextest.sh list --workspace --test integration --list-type binaries-only --message-format json | \
   python3 -c 'import json, sys; print(json.load(sys.stdin)["rust-binaries"]["daemon::integration"]["binary-path"])'
 test-kernel: $(LAB)
 	@program=$$($(DAEMON_TESTS)) && \
 	  WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_NM_ROOT="$$($(LAB) nm-root)" WEIR_DATAPATH=system \
-	  $(LAB) guest -- env -C daemon "$$program" --include-ignored --skip soak_ --skip measure_ $(addsuffix ::,$(KERNEL_FILES))
+	  $(LAB) $(if $(WEIR_GUEST_SUITE),guest,uml) -- env -C daemon "$$program" --include-ignored --skip soak_ --skip measure_ $(addsuffix ::,$(KERNEL_FILES))
 
 test-sriov: $(LAB) tools
 	@$(CARGO) build -q $(TEST_PROGRAMS)

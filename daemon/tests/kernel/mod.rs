@@ -1,5 +1,5 @@
 //! Tests that need a full kernel: its datapath, VLAN links, bonds, netem and NetworkManager. `make test-kernel` runs
-//! them in `lab guest`.
+//! them under `lab uml`.
 
 mod bonds;
 mod fragments;
