@@ -240,5 +240,15 @@ fn a_standby_fails_over_when_the_leader_is_lost_with_the_gateway(cluster: &Clust
         ensure_ready(cluster, second)
     })?;
     end(flows, "the leader is cut off with the gateway")?;
+
+    let on_members = r#"{"spec": {"template": {"spec": {"nodeSelector": {"kube-ovn/role": "master"}}}}}"#;
+    cluster.kubectl(&[
+        "-n",
+        e2e::cluster::SYSTEM,
+        "patch",
+        "deployment/kube-ovn-controller",
+        "-p",
+        on_members,
+    ])?;
     cluster.scale_controller(1)
 }

@@ -221,6 +221,9 @@ fn a_block_list_adds_to_other_policies(cluster: &Cluster) -> Result<()> {
             {"ipBlock": {"cidr": "::/0", "except": Vec::from_iter(v6.chain([format!("{}/128", pod.address(false)?)]))}},
         ]}]))
     };
+    // The default holds about 950 addresses.
+    let _values = e2e::settings::Values::set(cluster, &["controller.tenantFlowBudget=80000"])?;
+
     with_same_cidr(cluster, |alpha, _| {
         let web = alpha.start("web", json!({}))?;
         let [first, second] = [alpha.start("first", json!({}))?, alpha.start("second", json!({}))?];
