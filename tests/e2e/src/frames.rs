@@ -119,7 +119,7 @@ fn inside(cluster: &Cluster, pod: &PodView, arguments: &[String]) -> Result<std:
 }
 
 /// One of this crate's programs.
-pub(crate) fn built_program(name: &str) -> Result<PathBuf> {
+fn built_program(name: &str) -> Result<PathBuf> {
     let own = std::env::current_exe()?;
     let found = own.ancestors().map(|folder| folder.join(name)).find(|path| path.is_file());
     found.with_context(|| format!("the program {name} is not built; run `make build`"))

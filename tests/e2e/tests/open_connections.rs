@@ -79,7 +79,7 @@ fn notices_planted_faults(stage: &mut Stage<'_>) -> Result<()> {
     ensure!(lossy.contains(&allowed), "a planted outage went unnoticed");
 
     nbctl("acl-add", &["udp", "allow-related"])?;
-    let violations = stage.violations()?;
+    let violations = stage.violations();
     ensure!(violations.contains(&format!("UDP leaks on {forbidden:?}")), "a planted leak went unnoticed");
     nbctl("acl-del", &["udp"])
 }

@@ -173,7 +173,7 @@ fn change_under_streams(changes: &mut Changes<'_>, count: usize, stage: &mut Sta
     // On a busy machine, a node's datapath can stall until its links fail over, which ends their connections.
     let is_of_move =
         |violation: &String| violation.starts_with("TCP is cut") && violation.contains("ServiceLink");
-    if link_node(stage.cluster)? == carrier || !stage.violations()?.iter().all(is_of_move) {
+    if link_node(stage.cluster)? == carrier || !stage.violations().iter().all(is_of_move) {
         return Err(error);
     }
     say(format!("  the streams' link has left {carrier}"));

@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::Result;
 use lab::progress::scaled;
 
-use super::table::Opening;
-use super::{Place, Socket};
+use super::Place;
+use super::socket::{Opening, Socket};
 use crate::servers::eventually;
 
 /// The bytes of one protocol.
@@ -28,15 +28,14 @@ struct Ends {
 }
 
 impl Ends {
-    fn send(&self, bytes: usize, counts: &mut Counts) -> Result<()> {
+    fn send(&self, bytes: usize, counts: &mut Counts) {
         counts.sent += bytes;
-        self.client.send(bytes).map(drop)
+        self.client.send(bytes);
     }
 
-    fn receive(&self, counts: &mut Counts) -> Result<()> {
-        counts.arrived += self.server.receive(true)?;
-        counts.echoed += self.client.receive(false)?;
-        Ok(())
+    fn receive(&self, counts: &mut Counts) {
+        counts.arrived += self.server.receive(true);
+        counts.echoed += self.client.receive(false);
     }
 }
 
@@ -97,19 +96,19 @@ impl Streams {
     }
 
     /// Writes to the connection.
-    pub fn send_tcp(&mut self, bytes: usize) -> Result<()> {
-        self.tcp_ends.send(bytes, &mut self.tcp)
+    pub fn send_tcp(&mut self, bytes: usize) {
+        self.tcp_ends.send(bytes, &mut self.tcp);
     }
 
     /// Sends one datagram.
-    pub fn send_udp(&mut self, bytes: usize) -> Result<()> {
-        self.udp_ends.send(bytes, &mut self.udp)
+    pub fn send_udp(&mut self, bytes: usize) {
+        self.udp_ends.send(bytes, &mut self.udp);
     }
 
     /// Echoes what has reached the server, and counts what has returned to the client.
-    pub fn receive(&mut self) -> Result<()> {
-        self.tcp_ends.receive(&mut self.tcp)?;
-        self.udp_ends.receive(&mut self.udp)
+    pub fn receive(&mut self) {
+        self.tcp_ends.receive(&mut self.tcp);
+        self.udp_ends.receive(&mut self.udp);
     }
 }
 
@@ -126,8 +125,8 @@ impl Datagrams {
     }
 
     /// Sends one more, and returns whether any has arrived since the last call.
-    pub fn send(&self) -> Result<bool> {
-        self.0.client.send(1)?;
-        Ok(self.0.server.receive(false)? > 0)
+    pub fn send(&self) -> bool {
+        self.0.client.send(1);
+        self.0.server.receive(false) > 0
     }
 }

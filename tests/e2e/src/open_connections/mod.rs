@@ -18,7 +18,7 @@ pub use self::one_way::one_way_streams_follow_the_rules;
 pub use self::rules::Kind;
 use self::rules::NAMESPACE;
 use crate::cluster::{Cluster, PATIENCE};
-use crate::echo::{Place, Places, Streams};
+use crate::echo::{Place, Streams};
 use crate::network::{view, views};
 use crate::servers::eventually;
 use crate::workload::Namespace;
@@ -83,8 +83,7 @@ impl Stage<'_> {
     fn open(&mut self) -> Result<()> {
         let cluster = self.cluster;
         let pods = views(self.namespace)?;
-        let mut places = Places::new(cluster);
-        let places = pods.iter().map(|pod| places.pod(pod)).collect::<Result<Vec<_>>>()?;
+        let places = pods.iter().map(|pod| Place::pod(cluster, pod)).collect::<Result<Vec<_>>>()?;
         places.iter().try_for_each(Place::limit_backoff)?;
         let place = |name: &str| pods.iter().position(|pod| pod.name == name).map(|index| &places[index]);
 
@@ -123,17 +122,17 @@ impl Stage<'_> {
         self.open()
     }
 
-    fn send(&mut self) -> Result<()> {
+    fn send(&mut self) {
         for (_, streams) in &mut self.streams {
-            streams.send_tcp(1)?;
-            streams.send_udp(1)?;
+            streams.send_tcp(1);
+            streams.send_udp(1);
         }
-        self.receive()
+        self.receive();
     }
 
-    fn receive(&mut self) -> Result<()> {
+    fn receive(&mut self) {
         std::thread::sleep(INTERVAL);
-        self.streams.iter_mut().try_for_each(|(_, streams)| streams.receive())
+        self.streams.iter_mut().for_each(|(_, streams)| streams.receive());
     }
 
     /// Changes the rules while all streams send, and fails if a path that stays closed delivers anything.
@@ -175,7 +174,7 @@ impl Stage<'_> {
         std::thread::scope(|scope| {
             let work = scope.spawn(work);
             while !work.is_finished() {
-                self.send()?;
+                self.send();
             }
             work.join().map_err(|_| anyhow!("the work panicked"))?
         })?;
@@ -184,7 +183,7 @@ impl Stage<'_> {
             if self.incomplete().is_subset(&self.closed) {
                 break;
             }
-            self.receive()?;
+            self.receive();
         }
         Ok(self.incomplete())
     }
@@ -204,9 +203,9 @@ impl Stage<'_> {
     }
 
     /// Sends for a while, and describes each closed path that delivers something and each open one that echoes nothing.
-    pub fn violations(&mut self) -> Result<Vec<String>> {
+    pub fn violations(&mut self) -> Vec<String> {
         self.streams.iter_mut().for_each(|(_, streams)| streams.reset_counts());
-        (0..WINDOW).try_for_each(|_| self.send())?;
+        (0..WINDOW).for_each(|_| self.send());
 
         let mut violations = Vec::new();
         for (path, streams) in &self.streams {
@@ -218,13 +217,13 @@ impl Stage<'_> {
                 }
             }
         }
-        Ok(violations)
+        violations
     }
 
     /// Waits until there are no [`Self::violations`].
     pub fn expect_rules(&mut self) -> Result<()> {
         eventually("the streams to follow the rules", || {
-            let violations = self.violations()?;
+            let violations = self.violations();
             ensure!(violations.is_empty(), "{violations:#?}");
             Ok(())
         })

@@ -7,17 +7,17 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use e2e::cluster::Cluster;
+use e2e::echo::{Place, Streams};
+use e2e::load_balancer;
+use e2e::network::views;
+use e2e::{apply, cluster_test};
 use lab::checks::probe::{self, PodView};
 use lab::plan::Net;
 use lab::progress::{say, scaled};
 use lab::vlan::Vlan;
 
 use self::networks::{ECHO, NAME, NODE_PORT, SERVICE_PORT, UNDERLAY_MODES};
-use e2e::cluster::Cluster;
-use e2e::echo::{Place, Places, Streams};
-use e2e::load_balancer;
-use e2e::network::views;
-use e2e::{apply, cluster_test};
 
 const PHYSICAL_MTU: usize = 1500;
 /// Several segments or fragments.
@@ -95,8 +95,7 @@ const THROUGH_ROUTER: &[Path] = &[
 #[apply(cluster_test)]
 fn every_path_carries_packets_of_any_size(cluster: &Cluster) -> Result<()> {
     networks::with(cluster, |namespace| {
-        let mut ends =
-            Ends { cluster, places: Places::new(cluster), pods: views(namespace)?, found: BTreeMap::new() };
+        let mut ends = Ends { cluster, pods: views(namespace)?, found: BTreeMap::new() };
         let mut failures = ends.check("overlay", PATHS)?;
 
         for mode in UNDERLAY_MODES {
@@ -122,7 +121,6 @@ fn every_path_carries_packets_of_any_size(cluster: &Cluster) -> Result<()> {
 
 struct Ends<'a> {
     cluster: &'a Cluster,
-    places: Places<'a>,
     pods: Vec<PodView>,
     found: BTreeMap<&'static str, Place>,
 }
@@ -152,9 +150,8 @@ impl Ends<'_> {
     fn place(&mut self, name: &'static str) -> Result<Place> {
         if !self.found.contains_key(name) {
             let place = match self.pods.iter().find(|pod| pod.name == name) {
-                Some(pod) => self.places.pod(pod)?,
-                None if name == "n1" => self.places.node(name)?,
-                None => self.places.host(name),
+                Some(pod) => Place::pod(self.cluster, pod)?,
+                None => Place::lab(self.cluster, name),
             };
             self.found.insert(name, place);
         }
@@ -190,15 +187,15 @@ fn exchange(client: &Place, to: SocketAddr, server: &Place) -> Result<()> {
         echoed.with_context(|| format!("UDP of {size} bytes: {:?}", streams.udp))?;
     }
 
-    streams.send_tcp(LARGE)?;
-    let echoed = wait(&mut streams, |_| Ok(()), |streams| streams.tcp.echoed == LARGE);
+    streams.send_tcp(LARGE);
+    let echoed = wait(&mut streams, |_| (), |streams| streams.tcp.echoed == LARGE);
     echoed.with_context(|| format!("TCP: {:?}", streams.tcp))
 }
 
 /// Repeats an attempt until it has its effect.
 fn wait(
     streams: &mut Streams,
-    attempt: impl Fn(&mut Streams) -> Result<()>,
+    attempt: impl Fn(&mut Streams),
     is_done: impl Fn(&Streams) -> bool,
 ) -> Result<()> {
     let began = Instant::now();
@@ -207,11 +204,11 @@ fn wait(
     while !is_done(streams) {
         ensure!(began.elapsed() < scaled(PATIENCE), "no echo");
         if next_attempt <= Instant::now() {
-            attempt(streams)?;
+            attempt(streams);
             next_attempt = Instant::now() + ATTEMPT;
         }
         std::thread::sleep(ATTEMPT / 30);
-        streams.receive()?;
+        streams.receive();
     }
     Ok(())
 }

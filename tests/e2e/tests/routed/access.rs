@@ -4,18 +4,17 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use anyhow::{Context, Result, ensure};
-use lab::checks::probe::{self, Source};
-use lab::checks::routed::CLIENTS;
-use lab::plan::Net;
-use serde_json::{Value, json};
-
 use e2e::cluster::Cluster;
-use e2e::echo::{Datagrams, Place, Places, Streams};
+use e2e::echo::{Datagrams, Place, Streams};
 use e2e::network::Made;
 use e2e::open_connections::INTERVAL;
 use e2e::routed::{RANGES, Routes, create, edit, service_spec, start, with_class};
 use e2e::servers::eventually;
 use e2e::workload::Namespace;
+use lab::checks::probe::{self, Source};
+use lab::checks::routed::CLIENTS;
+use lab::plan::Net;
+use serde_json::{Value, json};
 
 /// Each path has a port of its own, which is also its NodePort.
 const FIRST_PORT: u16 = 30_020;
@@ -91,7 +90,6 @@ struct End {
 
 fn ends(cluster: &Cluster, strangers: &str) -> Result<BTreeMap<String, End>> {
     let lab = &cluster.lab;
-    let mut places = Places::new(cluster);
     let mut ends = BTreeMap::new();
 
     let pods = [
@@ -102,7 +100,7 @@ fn ends(cluster: &Cluster, strangers: &str) -> Result<BTreeMap<String, End>> {
         [strangers, "stranger", "n1"],
     ];
     for pod in start(cluster, pods)? {
-        let place = places.pod(&pod)?;
+        let place = Place::pod(cluster, &pod)?;
         ends.insert(pod.name, End { place, namespace: pod.namespace, addresses: pod.addresses });
     }
 
@@ -110,11 +108,14 @@ fn ends(cluster: &Cluster, strangers: &str) -> Result<BTreeMap<String, End>> {
     for name in ["n1", "n2"] {
         let node = lab.node(name)?;
         let addresses = outside.iter().map(|ip| probe::node_address(lab, &node, ip.is_ipv4())).collect();
-        ends.insert(name.into(), End { place: places.node(name)?, namespace: String::new(), addresses });
+        ends.insert(
+            name.into(),
+            End { place: Place::lab(cluster, name), namespace: String::new(), addresses },
+        );
     }
     ends.insert(
         "out".into(),
-        End { place: places.host("out"), namespace: String::new(), addresses: outside },
+        End { place: Place::lab(cluster, "out"), namespace: String::new(), addresses: outside },
     );
     Ok(ends)
 }
@@ -186,24 +187,24 @@ struct Traffic {
 }
 
 impl Traffic {
-    fn send(&mut self) -> Result<()> {
+    fn send(&mut self) {
         for (path, datagrams) in &self.forbidden {
-            self.leaks.extend(datagrams.send()?.then_some(*path));
+            self.leaks.extend(datagrams.send().then_some(*path));
         }
         for (_, streams) in &mut self.streams {
-            streams.send_tcp(1)?;
-            streams.send_udp(1)?;
+            streams.send_tcp(1);
+            streams.send_udp(1);
         }
 
         std::thread::sleep(INTERVAL);
-        self.streams.iter_mut().try_for_each(|(_, streams)| streams.receive())
+        self.streams.iter_mut().for_each(|(_, streams)| streams.receive());
     }
 
     /// Waits until the revoked paths deliver nothing, and all other streams are echoed.
     fn expect(&mut self, revoked: &[Grant]) -> Result<()> {
         eventually(&format!("the streams to follow the class without {revoked:?}"), || {
             self.streams.iter_mut().for_each(|(_, streams)| streams.reset_counts());
-            (0..WINDOW).try_for_each(|_| self.send())?;
+            (0..WINDOW).for_each(|_| self.send());
 
             for (path, Streams { tcp, udp, .. }) in &self.streams {
                 let agrees = if revoked.contains(&path.3) {
