@@ -134,7 +134,7 @@ impl Netfilter {
     /// # Errors
     /// If the netlink request fails.
     pub fn marked_flows(&self, mut each: impl FnMut(Flow, u32)) -> Result<()> {
-        self.0.request("list conntrack entries", GET_FLOWS, NLM_F_DUMP, &[0; 4], |_, body| {
+        self.dump(|_, body| {
             if let Some(flow) = Flow::parse(body) {
                 each(flow, number(body, MARK));
             }
@@ -146,7 +146,7 @@ impl Netfilter {
     /// # Errors
     /// If the netlink request fails.
     pub fn open_flows(&self, mut each: impl FnMut(Flow, u32)) -> Result<()> {
-        self.0.request("list conntrack entries", GET_FLOWS, NLM_F_DUMP, &[0; 4], |_, body| {
+        self.dump(|_, body| {
             if number(body, STATUS) & SEEN_REPLY != 0
                 && tcp_state(body).is_none_or(|state| state == ESTABLISHED)
                 && let Some(flow) = Flow::parse(body)
@@ -162,7 +162,7 @@ impl Netfilter {
     /// If the netlink request fails.
     pub fn count_by_zone(&self) -> Result<BTreeMap<u16, u32>> {
         let mut counts = BTreeMap::new();
-        self.0.request("list conntrack entries", GET_FLOWS, NLM_F_DUMP, &[0; 4], |_, body| {
+        self.dump(|_, body| {
             if !matches!(tcp_state(body), Some(TIME_WAIT | CLOSE)) {
                 *counts.entry(zone(body)).or_default() += 1;
             }
@@ -176,7 +176,7 @@ impl Netfilter {
     /// If a netlink request fails.
     pub fn delete_flows(&self, mut stale: impl FnMut(&Flow) -> bool) -> Result<usize> {
         let mut deletions = Vec::new();
-        self.0.request("list conntrack entries", GET_FLOWS, NLM_F_DUMP, &[0; 4], |family, body| {
+        self.dump(|family, body| {
             if Flow::parse(body).is_some_and(|flow| stale(&flow)) {
                 let mut deletion = vec![family, 0, 0, 0];
                 for (kind, value) in attributes(body) {
@@ -196,5 +196,10 @@ impl Netfilter {
             }
         }
         Ok(deletions.len())
+    }
+
+    /// `each` gets the address family and the attributes of every entry.
+    fn dump(&self, each: impl FnMut(u8, &[u8])) -> Result<()> {
+        self.0.request("list conntrack entries", GET_FLOWS, NLM_F_DUMP, &[0; 4], each)
     }
 }
