@@ -195,8 +195,11 @@ $(DISTRIBUTIONS): test-%: $(LAB) tools
 $(LIFECYCLE): test-%: $(LAB) tools
 	@$(NEXTEST) --profile lab --test lifecycle --no-capture $*::
 
-test-datapath test-meters test-ipvs test-ipsec test-wireguard test-kubeadm test-cilium: test-%: $(LAB) tools
+test-datapath test-kubeadm test-cilium: test-%: $(LAB) tools
 	@$(NEXTEST) --profile lab --test lifecycle --no-capture kernel::$*::
+
+test-meters test-ipvs test-ipsec test-wireguard: test-%: $(LAB) tools
+	@$(LAB) uml -- $(NEXTEST) --profile lab --test lifecycle --no-capture kernel::$*::
 
 # The profile that releases ship. WEIR_LAB_PROFILE=dev compiles much faster.
 test-package: export WEIR_LAB_PROFILE ?= dist

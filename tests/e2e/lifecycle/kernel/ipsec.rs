@@ -1,9 +1,8 @@
-//! Encrypted tunnels between two guests.
+//! Encrypted tunnels between two nodes.
 
 use anyhow::{Context, Result, ensure};
 use crds::ipsec::{CONFIG_MAP, NodeState, SECRET};
 use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
-use e2e::lifecycle::with_lab;
 use e2e::servers::{PORT, eventually, reachable, start};
 use e2e::workload::Namespace;
 use lab::checks::probe::{self, PodView, Source};
@@ -15,7 +14,7 @@ use lab::{api, capture};
 use serde_json::json;
 
 use super::pings::Pings;
-use super::{LAB, create, ensure_no_restarts, in_pod};
+use super::{ensure_no_restarts, in_pod, with_nodes};
 
 struct Stage<'a> {
     cluster: &'a Cluster,
@@ -250,7 +249,7 @@ impl Stage<'_> {
 
 #[test]
 fn nothing_crosses_in_clear_text() -> Result<()> {
-    with_lab(LAB, create, |cluster| {
+    with_nodes(&[("openssl", "openssl")], &Options::default(), |cluster| {
         let namespace = Namespace::create(cluster, "encrypted")?;
         let [a, b] = start(&namespace, [("a", "n1", json!({})), ("b", "n2", json!({}))])?;
         let (stage, restarts) = (Stage { cluster, a, b }, cluster.restarts()?);

@@ -6,7 +6,6 @@ use anyhow::{Result, ensure};
 use e2e::cluster::{Cluster, SYSTEM};
 use e2e::databases::ko;
 use e2e::exposed::{Echo, Exposed, NAME, object, restart};
-use e2e::lifecycle::with_lab;
 use e2e::load_balancer::{addresses, expect_client_address, patch};
 use e2e::manifest::Manifest;
 use e2e::network::node_addresses;
@@ -16,15 +15,13 @@ use e2e::sockets::Host;
 use e2e::zone::{Zone, name_of};
 use lab::checks::example;
 use lab::checks::probe::{self, Source};
-use lab::images::Binaries;
 use lab::install::Options;
-use lab::kernel::Nodes;
+use lab::kube_proxy;
 use lab::plan::{Family, Net};
 use lab::progress::{say, step};
-use lab::{demo, kube_proxy};
 use serde_json::json;
 
-use super::LAB;
+use super::with_nodes;
 
 fn pod(name: &str) -> Source {
     Source::Pod(NAME.into(), name.into())
@@ -188,9 +185,5 @@ fn run(cluster: &Cluster) -> Result<()> {
 #[test]
 fn services_firewalls_and_policies_work() -> Result<()> {
     let options = Options { set: vec!["flows.enabled=true".into()], ..Options::default() };
-    with_lab(
-        LAB,
-        |name| demo::prepare_on(Nodes::Guests, name, 2, Family::Dual, Binaries::Build, &options),
-        run,
-    )
+    with_nodes(&[("ipvsadm", "ipvsadm"), ("ipset", "ipset")], &options, run)
 }

@@ -2,7 +2,6 @@
 
 use anyhow::{Context, Result, ensure};
 use e2e::cluster::{Cluster, SYSTEM};
-use e2e::lifecycle::with_lab;
 use e2e::servers::{eventually, start};
 use e2e::workload::Namespace;
 use lab::checks::probe::{self, Source};
@@ -11,7 +10,7 @@ use lab::vlan::Vlan;
 use lab::{api, install};
 use serde_json::json;
 
-use super::{LAB, create, in_pod};
+use super::{in_pod, with_nodes};
 use crate::upgrade::{EXTERNAL_GATEWAY, connect_vpc};
 
 /// Open vSwitch before 3.5.3 loses all meters in a restart from about 1,018 on.
@@ -19,10 +18,7 @@ const METERS: usize = 1100;
 
 #[test]
 fn they_limit_a_flood_and_survive_a_restart() -> Result<()> {
-    with_lab(LAB, create, |cluster| {
-        // The kubelet's probes would keep the guests busy.
-        cluster.kubectl(&["-n", SYSTEM, "scale", "deployment/coredns", "--replicas=0"])?;
-
+    with_nodes(&[], &install::Options::default(), |cluster| {
         step("a ping flood", || a_ping_flood_obeys_a_routers_limit(cluster))?;
         step("many meters", || many_survive_a_restart(cluster))
     })

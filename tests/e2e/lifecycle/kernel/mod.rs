@@ -1,4 +1,5 @@
-//! The chart's defaults on nodes with their own kernel.
+//! What only the kernel's datapath has. `datapath`, `kubeadm`, `cilium` and `data_plane` boot a distribution's kernel in
+//! QEMU. The others use ordinary nodes, so `make` runs them under User-Mode Linux.
 
 mod cilium;
 mod data_plane;
@@ -14,19 +15,36 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 use e2e::cluster::Cluster;
+use e2e::lifecycle::with_lab;
 use lab::checks::probe::PodView;
+use lab::datapath::Datapath;
 use lab::images::Binaries;
 use lab::install::Options;
 use lab::kernel::Nodes;
 use lab::plan::Family;
 use lab::state::Lab;
-use lab::{demo, node};
+use lab::{demo, node, packages};
 
-/// The name of all these tests' lab, so that one can continue on what another left with `KEEP=1`.
+/// The name of the guests' lab, so that one test can continue on what another left with `KEEP=1`.
 const LAB: &str = "kernel";
 
 fn create(name: &str) -> Result<Lab> {
     demo::prepare_on(Nodes::Guests, name, 2, Family::Dual, Binaries::Build, &Options::default())
+}
+
+/// Runs a test on two ordinary nodes. They get these `programs`, each with its Debian package.
+fn with_nodes(
+    programs: &[(&'static str, &'static str)],
+    options: &Options,
+    test: impl FnOnce(&Cluster) -> Result<()>,
+) -> Result<()> {
+    packages::ensure_programs(programs)?;
+    let create = |name: &str| demo::prepare(name, 2, Family::Dual, Binaries::Build, options);
+
+    with_lab("kernel-nodes", create, |cluster| {
+        ensure!(cluster.lab.datapath() == Datapath::Kernel, "this test needs `lab uml`");
+        test(cluster)
+    })
 }
 
 /// Runs a script with the node's programs in a pod's network namespace.

@@ -1,4 +1,4 @@
-//! Pings from a pod on a guest, timed by the guest's clock.
+//! Pings from a pod, timed by its node's clock, which on a guest is not the machine's.
 
 use std::fmt;
 use std::net::IpAddr;

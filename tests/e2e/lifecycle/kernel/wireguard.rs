@@ -1,12 +1,12 @@
-//! Tunnels over a WireGuard link that the two guests have between them.
+//! Tunnels over a WireGuard link that the two nodes have between them.
 
 use anyhow::{Result, ensure};
 use crds::keys;
 use e2e::cluster::Cluster;
-use e2e::lifecycle::with_lab;
 use e2e::servers::{PORT, eventually, reachable, start};
 use e2e::workload::Namespace;
 use lab::checks::probe::{self, PodView};
+use lab::install::Options;
 use lab::plan::Net;
 use lab::progress::say;
 use lab::run::{capture_with_input, command};
@@ -14,7 +14,7 @@ use lab::state::Node;
 use lab::{api, capture};
 use serde_json::json;
 
-use super::{LAB, create, in_pod};
+use super::{in_pod, with_nodes};
 
 /// WireGuard's default of 1,420 bytes, less Geneve's share.
 const POD_MTU: u32 = 1320;
@@ -59,7 +59,7 @@ fn exchange(cluster: &Cluster, [client, server]: &[PodView; 2]) -> Result<()> {
 
 #[test]
 fn nothing_leaves_in_the_clear() -> Result<()> {
-    with_lab(LAB, create, |cluster| {
+    with_nodes(&[("wg", "wireguard-tools")], &Options::default(), |cluster| {
         let n1 = cluster.lab.node("n1")?;
         let n2 = cluster.lab.node("n2")?;
         add_link(cluster, &n1, &n2)?;
