@@ -10,6 +10,7 @@ use e2e::flow::Flow;
 use e2e::load::start_pod;
 use e2e::network::Made;
 use e2e::servers::{self, PORT, blocked, eventually, policy, reachable, service, start};
+use e2e::sockets::{Conversation, Host};
 use e2e::workload::Namespace;
 use e2e::{apply, cluster_test};
 use lab::progress::say;
@@ -130,6 +131,53 @@ fn a_flood_meets_its_meter_and_its_conntrack_limit(cluster: &Cluster) -> Result<
         ensure!(!limits.contains("limit=20,"), "{limits}");
         Ok(())
     })
+}
+
+/// On the kernel's datapath, the daemon enforces a limit of this size.
+#[apply(cluster_test)]
+fn a_large_conntrack_limit_follows_edits_and_outlasts_restarts(cluster: &Cluster) -> Result<()> {
+    const ANSWERING: u16 = 7007;
+
+    let namespace = Namespace::create(cluster, "large-limit")?;
+    let [noisy, web] = start(&namespace, [("noisy", "n1", json!({})), ("web", "n2", json!({}))])?;
+    let (client, server) = (Host::pod(cluster, &noisy)?, Host::pod(cluster, &web)?.serving(&[ANSWERING])?);
+    let address = web.addresses[0];
+    let mut conversation = Conversation::open(&client, &server, (address, ANSWERING + 1))?;
+
+    let annotate = |change: &str| {
+        let change = format!("ovn.kubernetes.io/conntrack_limit{change}");
+        cluster.kubectl(&["-n", &namespace.name, "annotate", "--overwrite", "pod", "noisy", &change])
+    };
+    // About 3,000 connections.
+    let flood = || {
+        for _ in 0..150 {
+            let socket = UdpSocket::bind(if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
+            (1..=20).try_for_each(|port| socket.send_to(b"x", (address, port)).map(drop))?;
+        }
+        Ok(())
+    };
+    let expect = |has_room: bool| {
+        eventually(&format!("new connections to succeed: {has_room}"), || {
+            client.run(flood)?;
+            let answer = client.ask((address, ANSWERING));
+            ensure!(answer.is_ok() == has_room, "{answer:?}");
+            Ok(())
+        })
+    };
+
+    for (change, has_room) in [("=2000", false), ("=60000", true), ("=1500", false)] {
+        annotate(change)?;
+        expect(has_room)?;
+        conversation.say()?;
+    }
+    for app in ["kube-ovn-cni", "ovs"] {
+        e2e::exposed::restart(cluster, app)?;
+        Host::lab(cluster, "n1")?.expect((address, ANSWERING), Some("web"))?;
+        expect(false)?;
+    }
+
+    annotate("-")?;
+    expect(true)
 }
 
 #[apply(cluster_test)]
