@@ -68,7 +68,7 @@ fn keepalived_and_connections_outlast_restarts_and_edits(cluster: &Cluster) -> R
     let only = |ports: Value| {
         stage.edit(
             FIREWALL,
-            json!({"close": ["Kubernetes"], "ingress": [{"ports": [{"port": 10250}]}, {"ports": ports}]}),
+            json!({"close": ["Kubernetes"], "ingress": [{"ports": [{"port": 10250}, {"port": ECHO}]}, {"ports": ports}]}),
         )
     };
     Echo::survive(&open, "a rule for VRRP", || only(json!([{"protocol": "vrrp"}])))?;
