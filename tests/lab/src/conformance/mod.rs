@@ -5,27 +5,23 @@ mod policy;
 
 use std::fs;
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 
+use crate::datapath::Datapath;
 use crate::plan::{HOST_CONTROL, Net, POD_CIDR};
-use crate::progress::say;
+use crate::progress::{say, scaled};
 use crate::run::command;
 use crate::state::{Lab, Node};
 use crate::{api, netns, node, programs, workspace_folder};
 
 /// Specs that never run, whatever the focus.
 const SKIP: &[&str] = &[
-    // These need SCTP sockets.
-    r"\[Feature:SCTPConnectivity\]",
     // These need addresses or names outside the lab.
     "Internet connection",
     "DNS configMap",
-    // These send fragmented UDP through an OVN load balancer, which the userspace datapath drops before OVN 25.09.
-    "handle large requests: udp",
-    "service endpoints using hostNetwork",
     // This reads kube-proxy's own metrics port.
     "should check kube-proxy urls",
     // These need a cloud or SSH.
@@ -33,6 +29,11 @@ const SKIP: &[&str] = &[
     r"\[Feature:LoadBalancer\]",
     r"\[Disruptive\]",
 ];
+
+/// These need SCTP sockets.
+const SCTP: &str = r"\[Feature:SCTPConnectivity\]";
+/// These send fragmented UDP through an OVN load balancer, which the userspace datapath drops before OVN 25.09.
+const FRAGMENTS: &str = "handle large requests: udp|service endpoints using hostNetwork";
 
 /// The spec that `services` leaves out. Where affinity has no timeout it takes over 20 minutes to fail, so
 /// `tests/tools/e2e.sh` runs it as the suite `affinity`.
@@ -126,8 +127,15 @@ fn ginkgo(lab: &Lab, programs: &Path, name: &str, focus: &str, procs: u8) -> Res
     let mut ginkgo = command("bash", ["-o", "pipefail", "-c", r#""$@" 2>&1 | tee -i "$0""#]);
     // From the control plane's namespace, the suite can reach nothing but the lab.
     ginkgo.arg(&log).args(["ip", "netns", "exec", &lab.plan.netns("cp")]).arg(programs.join("ginkgo"));
-    ginkgo.args(["--no-color", "--silence-skips", "--fail-on-empty", "--timeout=40m"]);
+    ginkgo.args(["--no-color", "--silence-skips", "--fail-on-empty"]);
+    ginkgo.arg(format!("--timeout={}s", scaled(Duration::from_mins(40)).as_secs()));
     ginkgo.args(["--label-filter=sig-network", "--focus", focus, "--skip", &SKIP.join("|")]);
+    if lab.datapath() == Datapath::Userspace {
+        ginkgo.args(["--skip", FRAGMENTS]);
+    }
+    if lab.datapath() == Datapath::Userspace || !Path::new("/proc/net/sctp").exists() {
+        ginkgo.args(["--skip", SCTP]);
+    }
     if name == "services" {
         ginkgo.args(["--skip", AFFINITY_TIMEOUT]);
     }

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use crate::cache::{Cache, Key};
 use crate::images::{busybox_root, copy_program, import_into};
 use crate::oci::{Image, write_archive};
-use crate::progress::say;
+use crate::progress::{say, scaled};
 use crate::run::{command, find_program};
 use crate::state::Lab;
 use crate::{api, policy_crds, programs, workspace_folder};
@@ -75,7 +75,7 @@ impl Suite {
         let mut test = command("bash", ["-o", "pipefail", "-c", r#""$@" 2>&1 | tee -i "$0""#]);
         // From the control plane's namespace, the suite can reach nothing but the lab.
         test.arg(&log).args(["ip", "netns", "exec", &lab.plan.netns("cp")]).arg(built.join("suite.test"));
-        test.args(["-test.v", "-test.timeout=44m"]);
+        test.arg("-test.v").arg(format!("-test.timeout={}s", scaled(Duration::from_mins(44)).as_secs()));
         test.arg(format!("-test.run=TestConformance/({})", focus.unwrap_or(".")));
         test.env("KUBECONFIG", lab.kubeconfig()).env("NO_PROXY", "*");
 
