@@ -16,7 +16,7 @@ TEST_PROGRAMS := --workspace --bins --profile test
 # What `make e2e` runs: modules, MODULE::PREFIX, or @PART of tests/e2e/plan.txt.
 E2E_FILES ?= @test @ci
 # The parts of `make test-extended`. Each is a target test-PART.
-PARTS ?= features combined faults ipv4 ipv6 start kind k3s rke2 ha nodes overload upgrade migrate plugins platforms versions package uml kernel datapath meters ipvs ipsec wireguard kubeadm cilium ovn secondary kubevirt egress racks interconnection storage dpdk sriov
+PARTS ?= features combined faults ipv4 ipv6 start kind k3s rke2 ha nodes overload upgrade migrate plugins platforms versions package kernel datapath meters ipvs ipsec wireguard kubeadm cilium ovn secondary kubevirt egress racks interconnection storage dpdk sriov
 # The default SUITEs are those of docs/reference/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol services affinity networking cyclonus1 cyclonus2 anp cnp
 # The daemon tests that depend on the datapath, for `make test-kernel`.
@@ -99,7 +99,7 @@ check: ## The fast loop, without root: lints, unit tests, and the interfaces of 
 test: ## Unit and integration tests, and the main features on a lab
 	@tests/tools/stages.sh prepare unit e2e-main
 
-ci: ## What CI runs: `make test`, the lints, the doctests, and every other feature once on a lab
+ci: ## What CI runs: `make test`, every other feature once on a lab, `make test-uml`, the lints and the doctests
 	@tests/tools/ci.sh $(LAB) $(E2E_LAB)
 
 # Installing the tools keeps only one CPU busy, and so do parts of the build.
@@ -221,7 +221,7 @@ test-ovn: $(LAB) tools
 uml-%: $(LAB) tools
 	@$(LAB) uml -- $(MAKE) --no-print-directory $*
 
-test-uml: uml-e2e-main
+test-uml: uml-e2e-main ## The end-to-end tests of `make test` on the kernel's datapath; `make uml-TARGET` runs others there
 
 # Not nextest, which would boot a kernel for each test.
 DAEMON_TESTS = tests/tools/nextest.sh list --workspace --test integration --list-type binaries-only --message-format json | \

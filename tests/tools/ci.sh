@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Runs `make test`, the end-to-end tests of the other features on the same lab, and then the lints and doctests.
+# Runs `make test`, the end-to-end tests of the other features on the same lab, the main ones again on the kernel's
+# datapath, and then the lints and doctests.
 # usage: ci.sh LAB-PROGRAM LAB-NAME
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -15,7 +16,7 @@ echo "== end-to-end tests of the other features"
 WEIR_E2E_LAB=$name tests/tools/e2e-tests.sh @ci || status=$?
 "$lab" --name "$name" down
 
-tests/tools/stages.sh --keep-going lint doctests || status=$?
+tests/tools/stages.sh --keep-going test-uml lint doctests || status=$?
 tests/tools/build-cache.sh save
 printf '== %4d s  all of CI\n' $SECONDS
 exit $status
