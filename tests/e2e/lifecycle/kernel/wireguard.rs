@@ -92,7 +92,8 @@ fn nothing_leaves_in_the_clear() -> Result<()> {
         })?;
 
         let rules = cluster.sh(&n1, "nft list chain inet weir-wireguard postrouting")?;
-        ensure!(!rules.contains("packets 0 "), "no packet tried to leave in the clear: {rules}");
+        let has_dropped = |rule: &str| rule.contains("6081") && !rule.contains("packets 0 ");
+        ensure!(rules.lines().any(has_dropped), "no packet tried to leave in the clear: {rules}");
         Ok(())
     })
 }
