@@ -63,11 +63,9 @@ impl<'a> Crowd<'a> {
     fn remove(&self) -> Result<()> {
         outside(self.0, "ip link delete upstream; sysctl -q net.ipv4.conf.eth2.arp_ignore=0")?;
         for plural in ["subnets", "vpcs"] {
-            self.0.kubectl(&[
-                "delete",
-                "--raw",
-                &format!("/apis/kubeovn.io/v1/{plural}?labelSelector=crowd"),
-            ])?;
+            let path = format!("/apis/kubeovn.io/v1/{plural}?labelSelector=crowd");
+            // A slow API server ends the request before it has deleted all.
+            patiently("the deletion", || self.0.kubectl(&["delete", "--raw", &path]))?;
         }
         patiently("the tenants to go", || {
             let left = self.0.kubectl(&["get", "vpcs,ovn-eips", "--output=name"])?.matches("/crowd").count();
