@@ -66,7 +66,12 @@ fn restart_with_100_pods_writes_the_epoch_token_and_nothing_else(cluster: &Clust
     restart_and_settle(cluster, &proxy)?;
     let mut transactions = proxy.transactions()?.split_off(before);
     transactions.retain(|(_, parameters)| !follows_own_readiness(parameters));
-    let writes = audit::weir_writes_since(&cluster.lab, &mark)?;
+    let mut writes = audit::weir_writes_since(&cluster.lab, &mark)?;
+    // A new leader registers its own certificate for the webhook, and tries that with a dry run.
+    writes.retain(|write| {
+        !write.target.ends_with("webhookconfigurations/ /weir-webhook")
+            && write.target != "vpcs/ /weir-webhook-probe"
+    });
     println!("restart with 100 pods: {} transactions, {} API writes", transactions.len(), writes.len());
     ensure!(transactions.len() == 1, "expected only the epoch token: {transactions:#?}");
     ensure!(Proxy::is_epoch_token(&transactions[0].1), "not an epoch token: {}", transactions[0].1);
