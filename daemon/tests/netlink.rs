@@ -50,8 +50,10 @@ async fn one_request_makes_a_pair_across_namespaces() {
 
 #[tokio::test]
 async fn a_link_is_found_by_its_alternative_name() {
-    let host = Netlink::in_namespace(&new_namespace()).await.unwrap();
-    pair(&host, &new_namespace()).await;
+    // The pair ends with the namespace of either end.
+    let (here, there) = (new_namespace(), new_namespace());
+    let host = Netlink::in_namespace(&here).await.unwrap();
+    pair(&host, &there).await;
     let link = host.require_link("host-end").await.unwrap();
 
     host.add_altname(link.index, "uplink").await.unwrap();
