@@ -107,9 +107,14 @@ pub(crate) fn copy_program(root: &Path, program: &Path, name: &str) -> Result<()
     // Copying onto an applet's link would overwrite busybox.
     crate::cache::remove(&target)?;
     fs::copy(program, target)?;
-    let libraries = capture(command("ldd", [""; 0]).arg(program))?;
-    for library in libraries.split_whitespace().filter(|word| word.starts_with('/')) {
-        let target = root.join(library.trim_start_matches('/'));
+
+    for line in capture(command("ldd", [""; 0]).arg(program))?.lines() {
+        let (library, target) = match line.split_whitespace().collect::<Vec<_>>()[..] {
+            // The image has no ld.so.cache, so its loader searches only the standard folders.
+            [name, "=>", library, ..] => (library, root.join("lib").join(name)),
+            [loader, ..] if loader.starts_with('/') => (loader, root.join(loader.trim_start_matches('/'))),
+            _ => continue,
+        };
         fs::create_dir_all(target.parent().context("a library path has no parent directory")?)?;
         fs::copy(library, target)?;
     }

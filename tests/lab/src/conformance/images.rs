@@ -13,7 +13,7 @@ use crate::run::{capture, command, find_program};
 use crate::{debian, packages};
 
 /// Raise this when the content of the images changes.
-const RECIPE: &str = "4";
+const RECIPE: &str = "5";
 
 /// Programs that specs run in the agnhost image, with their Debian packages.
 const TOOLS: &[(&str, &str)] = &[
