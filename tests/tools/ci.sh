@@ -14,9 +14,15 @@ make --no-print-directory test KEEP=1
 status=0
 echo "== end-to-end tests of the other features"
 WEIR_E2E_LAB=$name tests/tools/e2e-tests.sh @ci || status=$?
+
+# A lab with the kernel's datapath needs no second run, and User-Mode Linux needs x86-64.
+stages=(lint doctests)
+if [[ $(uname -m) == x86_64 && $("$lab" --name "$name" status) != *"datapath system"* ]]; then
+  stages=(test-uml "${stages[@]}")
+fi
 "$lab" --name "$name" down
 
-tests/tools/stages.sh --keep-going test-uml lint doctests || status=$?
+tests/tools/stages.sh --keep-going "${stages[@]}" || status=$?
 tests/tools/build-cache.sh save
 printf '== %4d s  all of CI\n' $SECONDS
 exit $status

@@ -393,6 +393,7 @@ fn status(name: &str) -> Result<ExitCode> {
     let lab = Lab::existing(name)?;
     let (lines, good) = life::status(&lab)?;
     println!("lab {name}, number {}, {}, {}", lab.plan.index, lab.plan.family, lab.dir.display());
+    println!("datapath {}", lab.datapath().name());
     lines.iter().for_each(|line| println!("{line}"));
     let others: Vec<_> = names().into_iter().filter(|other| other != name).collect();
     if !others.is_empty() {
