@@ -23,3 +23,4 @@ mod routing;
 mod scale;
 mod stored;
 mod watch;
+mod zone_limits;

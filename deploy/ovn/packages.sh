@@ -4,7 +4,7 @@
 #
 # INPUT has one of these:
 # - Debian's packages. If source/ has their source package and openvswitch-source, that Open vSwitch is compiled, and
-#   ovn-northd is corrected.
+#   ovn-northd and ovn-controller are corrected.
 # - The source archives of OVN and of the OVS that it is compiled with.
 set -euo pipefail
 input=$1 output=$2
@@ -15,10 +15,24 @@ mkdir -p "$output"
 
 apply_patches() { bash "$here/apply-patches.sh" /ovn /ovs >/applied; }
 
-# Tells operators and tests which bugs this northd does not have.
+# Tells operators and tests which bugs this OVN does not have.
 record_patches() { install -D --mode=644 /applied /package/usr/share/ovn/weir-patches; }
 
-replace_northd() {
+# Unpacks one of Debian's packages to /package, with a program of this build in place of its own.
+# usage: replace_program PACKAGE PROGRAM
+replace_program() {
+  dpkg-deb --raw-extract "$output/$1"_*.deb /package
+  rm "$output/$1"_*.deb
+  install --strip --target-directory=/package/usr/bin "$2"
+  sed -i '/^Version:/ s/$/+weir7/' /package/DEBIAN/control
+}
+
+repack() {
+  (cd /package && find usr -type f -exec md5sum {} + >DEBIAN/md5sums)
+  build_package
+}
+
+correct_packages() {
   dpkg-source --extract "$input"/source/ovn_*.dsc /ovn
   unpack_ovs "$input/source"
   apply_patches
@@ -27,16 +41,16 @@ replace_northd() {
   cd /ovn
   configure_source --with-ovs-source=/ovs --with-dbdir=/var/lib/ovn
   generate_headers
-  # northd links these objects but does not run them, and optimizing them takes long.
-  echo 'lib/ovn-ic-%.lo lib/ovn-br-%.lo: CFLAGS += -O0 -U_FORTIFY_SOURCE' | make "$jobs" -f Makefile -f - northd/ovn-northd
+  # The programs link these objects but do not run them, and optimizing them takes long.
+  echo 'lib/ovn-ic-%.lo lib/ovn-br-%.lo: CFLAGS += -O0 -U_FORTIFY_SOURCE' |
+    make "$jobs" -f Makefile -f - northd/ovn-northd controller/ovn-controller
 
-  dpkg-deb --raw-extract "$output"/ovn-central_*.deb /package
-  rm "$output"/ovn-central_*.deb
-  install --strip northd/ovn-northd /package/usr/bin/ovn-northd
+  replace_program ovn-central northd/ovn-northd
   record_patches
-  sed -i '/^Version:/ s/$/+weir6/' /package/DEBIAN/control
-  (cd /package && find usr -type f -exec md5sum {} + >DEBIAN/md5sums)
-  build_package
+  repack
+
+  replace_program ovn-host controller/ovn-controller
+  repack
 }
 
 # The result is a package too, so that scanners find OVN's version.
@@ -68,7 +82,7 @@ if compgen -G "$input/*.deb" >/dev/null; then
   cp "$input"/*.deb "$output"
   if compgen -G "$input/source/ovn_*.dsc" >/dev/null; then
     install_tools
-    replace_northd
+    correct_packages
   fi
 else
   install_tools

@@ -7,7 +7,7 @@
 #
 # The packages of a release or a suite are downloaded with the machine's apt and its settings. They are kept for
 # a day, or for good if the version is given, since a suite drops a version when it gets a newer one.
-# From OVN 25.09 on, source/ also gets the sources from which ovn-northd is corrected.
+# From OVN 25.09 on, source/ also gets the sources from which ovn-northd and ovn-controller are corrected.
 #
 # The exit status is 3 if the pinned files or the release cannot be had.
 set -euo pipefail

@@ -9,6 +9,23 @@ use super::ovn::Ovn;
 /// Killed on drop.
 struct Process(Child);
 
+impl Process {
+    /// Starts a client of the chassis's database, whose log and control socket get this name.
+    fn start(root: &Root, database: &Server, program: &str, name: &str, arguments: &[&str]) -> Self {
+        let directory = database.directory();
+        let log = std::fs::File::create(directory.join(format!("{name}.log"))).unwrap();
+
+        let mut command = root.command(program, directory).unwrap();
+        command.arg(format!("unix:{}", database.socket().display())).args(arguments);
+        command.arg(format!("--unixctl={}", directory.join(format!("{name}.ctl")).display()));
+        Self(command.stdout(Stdio::null()).stderr(log).spawn().unwrap())
+    }
+
+    fn controller(root: &Root, database: &Server) -> Self {
+        Self::start(root, database, "usr/bin/ovn-controller", "ovn-controller", &[])
+    }
+}
+
 impl Drop for Process {
     fn drop(&mut self) {
         let _ = self.0.kill();
@@ -18,7 +35,7 @@ impl Drop for Process {
 
 pub struct Chassis {
     // Dropped in this order.
-    _controller: Process,
+    controller: Option<Process>,
     _switch: Process,
     database: Server,
     root: Root,
@@ -32,13 +49,6 @@ impl Chassis {
         let database = Server::vswitch().unwrap();
         let directory = database.directory().to_owned();
         let remote = format!("unix:{}", database.socket().display());
-        let start = |program: &str, name: &str, arguments: &[&str]| {
-            let log = std::fs::File::create(directory.join(format!("{name}.log"))).unwrap();
-            let mut command = root.command(program, &directory).unwrap();
-            command.arg(&remote).args(arguments);
-            command.arg(format!("--unixctl={}", directory.join(format!("{name}.ctl")).display()));
-            Process(command.stdout(Stdio::null()).stderr(log).spawn().unwrap())
-        };
         let mut wanted = vec![
             format!("--db={remote}"),
             "--no-wait".into(),
@@ -71,13 +81,45 @@ impl Chassis {
         }
         let wanted: Vec<&str> = wanted.iter().map(String::as_str).collect();
         root.run("usr/bin/ovs-vsctl", &directory, &wanted).unwrap();
-        let switch = start(
+        let switch = Process::start(
+            &root,
+            &database,
             "usr/lib/openvswitch-switch/ovs-vswitchd",
             "vswitchd",
             &["--enable-dummy=override", "--disable-system", "--no-chdir"],
         );
-        let controller = start("usr/bin/ovn-controller", "ovn-controller", &[]);
-        Self { _controller: controller, _switch: switch, database, root }
+        let controller = Some(Process::controller(&root, &database));
+        Self { controller, _switch: switch, database, root }
+    }
+
+    /// Runs a line of `ovs-vsctl`.
+    pub fn vsctl(&self, line: &str) -> String {
+        let database = format!("--db=unix:{}", self.database.socket().display());
+        let arguments: Vec<_> = std::iter::once(&*database).chain(line.split_whitespace()).collect();
+        self.root.run("usr/bin/ovs-vsctl", self.database.directory(), &arguments).unwrap()
+    }
+
+    /// Pauses ovn-controller during `changes`, so that it gets them in a pass that recomputes everything.
+    pub fn in_a_recompute(&self, changes: impl FnOnce()) {
+        let directory = self.database.directory();
+        let socket = directory.join("ovn-controller.ctl");
+        let appctl = |command| {
+            self.root
+                .run("usr/bin/ovs-appctl", directory, &["-t", socket.to_str().unwrap(), command])
+                .unwrap()
+        };
+
+        appctl("debug/pause");
+        changes();
+        appctl("inc-engine/recompute");
+        appctl("debug/resume");
+    }
+
+    /// Kills ovn-controller, and starts it again after `changes`.
+    pub fn without_controller(&mut self, changes: impl FnOnce()) {
+        self.controller = None;
+        changes();
+        self.controller = Some(Process::controller(&self.root, &self.database));
     }
 
     /// Flows and groups of br-int, sorted, without cookies and counters.
@@ -101,14 +143,10 @@ impl Chassis {
 
     /// Adds a bridge for a physical network, with the port `wire`.
     pub fn connect(&self, network: &str) {
-        let line = format!(
-            "--db=unix:{} add-br br-wire -- set Bridge br-wire datapath_type=dummy -- add-port br-wire wire \
-             -- set Open_vSwitch . external_ids:ovn-bridge-mappings={network}:br-wire",
-            self.database.socket().display()
-        );
-        self.root
-            .run("usr/bin/ovs-vsctl", self.database.directory(), &Vec::from_iter(line.split(' ')))
-            .unwrap();
+        self.vsctl(&format!(
+            "add-br br-wire -- set Bridge br-wire datapath_type=dummy -- add-port br-wire wire \
+             -- set Open_vSwitch . external_ids:ovn-bridge-mappings={network}:br-wire"
+        ));
     }
 
     /// Receives a packet, written as a datapath flow, on that port.
@@ -150,12 +188,8 @@ impl Chassis {
 
     /// Starts to record the frames that an interface delivers.
     pub fn record(&self, interface: &str) {
-        let directory = self.database.directory();
-        let database = format!("--db=unix:{}", self.database.socket().display());
-        let option = format!("options:tx_pcap={}/{interface}.pcap", directory.display());
-        self.root
-            .run("usr/bin/ovs-vsctl", directory, &[&database, "set", "Interface", interface, &option])
-            .unwrap();
+        let directory = self.database.directory().display();
+        self.vsctl(&format!("set Interface {interface} options:tx_pcap={directory}/{interface}.pcap"));
     }
 
     /// Those frames.

@@ -50,7 +50,7 @@ impl<'a> Ovn<'a> {
         Self { root, northbound, southbound, northd }
     }
 
-    /// Whether northd was compiled with a patch of `deploy/ovn/patches`.
+    /// Whether OVN was compiled with a patch of `deploy/ovn/patches`.
     pub fn has_patch(&self, name: &str) -> bool {
         let Ok(list) = self.root.file("usr/share/ovn/weir-patches") else { return false };
         std::fs::read_to_string(list).unwrap().lines().any(|line| line == name)
