@@ -99,20 +99,20 @@ impl Chassis {
         self.root.run("usr/bin/ovs-vsctl", self.database.directory(), &arguments).unwrap()
     }
 
+    /// Sends a command to the control socket of the process with this name.
+    fn appctl(&self, name: &str, command: &[&str]) {
+        let directory = self.database.directory();
+        let socket = directory.join(format!("{name}.ctl"));
+        let arguments = [&["-t", socket.to_str().unwrap()], command].concat();
+        self.root.run("usr/bin/ovs-appctl", directory, &arguments).unwrap();
+    }
+
     /// Pauses ovn-controller during `changes`, so that it gets them in a pass that recomputes everything.
     pub fn in_a_recompute(&self, changes: impl FnOnce()) {
-        let directory = self.database.directory();
-        let socket = directory.join("ovn-controller.ctl");
-        let appctl = |command| {
-            self.root
-                .run("usr/bin/ovs-appctl", directory, &["-t", socket.to_str().unwrap(), command])
-                .unwrap()
-        };
-
-        appctl("debug/pause");
+        self.appctl("ovn-controller", &["debug/pause"]);
         changes();
-        appctl("inc-engine/recompute");
-        appctl("debug/resume");
+        self.appctl("ovn-controller", &["inc-engine/recompute"]);
+        self.appctl("ovn-controller", &["debug/resume"]);
     }
 
     /// Kills ovn-controller, and starts it again after `changes`.
@@ -156,12 +156,9 @@ impl Chassis {
 
     /// Receives packets on an interface. That of the Nth logical port is `pN`.
     pub fn receive_on(&self, interface: &str, packets: &[&str]) {
-        let directory = self.database.directory();
-        let socket = directory.join("vswitchd.ctl");
         // An interface queues at most 100 packets.
         for batch in packets.chunks(32) {
-            let arguments = ["-t", socket.to_str().unwrap(), "netdev-dummy/receive", interface];
-            self.root.run("usr/bin/ovs-appctl", directory, &[&arguments, batch].concat()).unwrap();
+            self.appctl("vswitchd", &[&["netdev-dummy/receive", interface], batch].concat());
         }
     }
 
@@ -177,12 +174,8 @@ impl Chassis {
 
     /// Waits until the datapath's cached flows follow the OpenFlow tables. The first round may have begun before a change.
     pub fn revalidate(&self) {
-        let directory = self.database.directory();
-        let socket = directory.join("vswitchd.ctl");
         for _ in 0..2 {
-            self.root
-                .run("usr/bin/ovs-appctl", directory, &["-t", socket.to_str().unwrap(), "revalidator/wait"])
-                .unwrap();
+            self.appctl("vswitchd", &["revalidator/wait"]);
         }
     }
 
