@@ -11,6 +11,7 @@ mod diagnostics;
 mod external;
 mod fake;
 mod forwarding;
+mod groups;
 mod isolation;
 mod leader_election;
 mod link_costs;

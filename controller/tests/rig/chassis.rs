@@ -179,6 +179,11 @@ impl Chassis {
         }
     }
 
+    /// Keeps the datapath's cached flows as they are.
+    pub fn pause_revalidation(&self) {
+        self.appctl("vswitchd", &["revalidator/pause"]);
+    }
+
     /// Starts to record the frames that an interface delivers.
     pub fn record(&self, interface: &str) {
         let directory = self.database.directory().display();
