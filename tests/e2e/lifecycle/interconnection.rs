@@ -30,26 +30,36 @@ const CONFIG: &str = "configmap/ovn-ic-config";
 /// The router's host number in both labs.
 const ROUTER: u8 = 5;
 
-/// Puts a router between the labs' tunnel networks, in the namespace of the bridges of `east`. It also leads to the
-/// shared databases.
+/// Puts a router between the labs' underlay networks, in the namespace of the bridges of `east`. It also leads to the
+/// nodes' own addresses, which have the shared databases, and the tunnels of the kernel's datapath.
 fn join_networks(east: &Cluster, west: &Cluster) -> Result<()> {
     let [one, other] = [east, west].map(|cluster| cluster.lab.plan.netns("net"));
     let address = |cluster: &Cluster, host| cluster.lab.plan.v4(Net::Underlay, host);
-    let (first, second, server) = (address(east, ROUTER), address(west, ROUTER), server(east)?);
+    let (first, second) = (address(east, ROUTER), address(west, ROUTER));
     // Without an address of its own, the bridge takes a port's, and loses it when that node is cut off.
     let script = format!(
         "ip link add other-lab up type veth peer name other-lab netns {other}; ip -n {other} link set other-lab master br1 up
         ip address add {first}/24 dev br1; ip address add {second}/24 dev other-lab; sysctl -q net.ipv4.ip_forward=1
-        ip link set br1 address 02:00:00:00:00:05; ip route add {server} via {}",
-        address(east, east.lab.node("n1")?.host())
+        ip link set br1 address 02:00:00:00:00:05"
     );
     run("ip", ["netns", "exec", &one, "sh", "-ec", &script])?;
-    for node in east.lab.nodes()? {
-        east.sh(&node, &format!("ip route add {}/24 via {first}", address(west, 0)))?;
+
+    for (cluster, peer) in [(east, west), (west, east)] {
+        let mut destinations = vec![format!("{}/24", address(cluster, 0))];
+        for node in cluster.lab.nodes()? {
+            let own = probe::node_address(&cluster.lab, &node, true).to_string();
+            run("ip", ["-n", &one, "route", "add", &own, "via", &address(cluster, node.host()).to_string()])?;
+            destinations.push(own);
+        }
+
+        let router = address(peer, ROUTER);
+        let routes: Vec<_> =
+            destinations.iter().map(|to| format!("ip route add {to} via {router}")).collect();
+        for node in peer.lab.nodes()? {
+            peer.sh(&node, &routes.join(" && "))?;
+        }
     }
-    let routes =
-        format!("ip route add {}/24 via {second} && ip route add {server} via {second}", address(east, 0));
-    west.sh(&west.lab.node("n1")?, &routes).map(drop)
+    Ok(())
 }
 
 fn server(east: &Cluster) -> Result<IpAddr> {
