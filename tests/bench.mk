@@ -22,8 +22,8 @@ bench-controller: bench-programs ## A controller beside a null writer, on a real
 	@tests/tools/figures.sh summary target/release/controller-bench summary $(BENCH_RESULTS)
 	@tests/tools/figures.sh controller target/release/controller-bench report $(BENCH_RESULTS)
 
-bench-rows: bench-programs ## What Weir's rows cost OVN in large clusters, beside those of the controller at the path BASELINE
-	@$(RIG) tests/tools/figures.sh rows target/release/controller-bench rows $(if $(BASELINE),--baseline=$(BASELINE)) -- $(BENCH_COMMAND)
+bench-rows: bench-programs ## What Weir's rows cost OVN in large clusters, beside an earlier release (BASELINE, BASELINE_OVN)
+	@$(RIG) tests/tools/figures.sh rows target/release/controller-bench rows $(if $(BASELINE),--baseline=$(BASELINE) --baseline-ovn=$(BASELINE_OVN)) -- $(BENCH_COMMAND)
 
 bench-northd: bench-programs ## ovn-northd's CPU time for one change, with and without its shortcuts
 	@$(RIG) tests/tools/figures.sh northd target/release/controller-bench rows --shapes=northd -- $(BENCH_COMMAND)

@@ -61,6 +61,11 @@ fn io(what: impl std::fmt::Display) -> impl FnOnce(std::io::Error) -> RealError 
 pub struct Root(PathBuf);
 
 impl Root {
+    /// The one in a folder.
+    pub fn at(folder: &Path) -> Self {
+        Self(folder.into())
+    }
+
     /// From the environment.
     pub fn from_env() -> Result<Self, RealError> {
         match std::env::var_os(ROOT_VARIABLE) {

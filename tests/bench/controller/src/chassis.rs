@@ -4,11 +4,12 @@ use std::net::Ipv4Addr;
 
 use anyhow::Result;
 use lab::api::text;
-use ovsdb::testing::real::Server;
+use ovsdb::testing::real::{Root, Server};
 
 use crate::objects::{self, Pod};
 use crate::process::Running;
 use crate::rig::Rig;
+use crate::rows::Contender;
 
 pub(crate) struct Chassis {
     pub(crate) controller: Running,
@@ -32,6 +33,15 @@ fn vsctl(database: &Server, arguments: &str) -> Result<()> {
 
 impl Chassis {
     pub(crate) fn start(rig: &Rig) -> Result<Self> {
+        Self::start_from(rig, &Root::from_env()?)
+    }
+
+    /// Starts it as a contender's release does.
+    pub(crate) fn start_of(rig: &Rig, contender: &Contender) -> Result<Self> {
+        Self::start_from(rig, &contender.ovn)
+    }
+
+    fn start_from(rig: &Rig, root: &Root) -> Result<Self> {
         let database = Server::vswitch()?;
         let name = objects::node_name(0);
         vsctl(
@@ -46,7 +56,7 @@ impl Chassis {
             ),
         )?;
         let start = |program: &str, log: &str, arguments: &[&str]| {
-            let mut command = database.root().command(program, database.directory())?;
+            let mut command = root.command(program, database.directory())?;
             command.arg(format!("unix:{}", database.socket().display())).args(arguments);
             Running::start(&mut command, &rig.lab.path(log))
         };
@@ -79,12 +89,14 @@ impl Chassis {
         let (ip, mac) = (text(&object, "/spec/v4IpAddress"), text(&object, "/spec/macAddress"));
         let (link, netns) = (pod.name(), rig.lab.plan.netns(&pod.name()));
         vsctl(&self.database, &add_port(pod, "internal"))?;
+        // An earlier chassis may have left it.
+        let _ = lab::run::run("ip", ["netns", "delete", &netns]);
         for command in [
             format!("netns add {netns}"),
             format!("link set {link} netns {netns}"),
             format!("-n {netns} link set {link} address {mac} up"),
             format!("-n {netns} address add {ip}/16 dev {link}"),
-            format!("-n {netns} route add default via {}", crate::rig::GATEWAY),
+            format!("-n {netns} route add default via {} dev {link} onlink", crate::rig::GATEWAY),
         ] {
             lab::run::run("ip", command.split(' '))?;
         }

@@ -64,12 +64,8 @@ enum Action {
     },
     /// Measure what a controller's rows cost OVN, beside those of an earlier release, and print a table. Needs root.
     Rows {
-        /// The earlier release's executable
-        #[arg(long)]
-        baseline: Option<String>,
-        /// The clusters to measure
-        #[arg(long, value_delimiter = ',', default_value = "cluster,tenants,external,tunnels")]
-        shapes: Vec<rows::Shape>,
+        #[command(flatten)]
+        options: rows::Options,
         /// The controller's executable and any extra flags
         #[arg(last = true, required = true)]
         command: Vec<String>,
@@ -115,7 +111,7 @@ fn main() -> Result<()> {
         Action::LastHop { size, command } => last_hop::run(&Program { command, null: false }, size),
         Action::Tenants { sizes, command } => tenants::run(&Program { command, null: false }, &sizes),
         Action::Nodes { command } => nodes::run(&Program { command, null: false }),
-        Action::Rows { baseline, shapes, command } => rows::run(command, baseline, &shapes),
+        Action::Rows { options, command } => rows::run(command, &options),
         Action::Webhook { command } => webhook::run(command),
         Action::Report { folder } => {
             let runs = read_runs(&folder)?;

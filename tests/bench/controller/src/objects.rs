@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 pub(crate) const NODES: usize = 50;
-const APPS_PER_NAMESPACE: usize = 10;
+pub(crate) const APPS_PER_NAMESPACE: usize = 10;
 
 /// An object and the collection to create it in.
 pub(crate) type Manifest = (String, Value);

@@ -53,7 +53,7 @@ impl Ovn {
             Northbound::Standalone(Server::northbound()?)
         };
         let southbound = Server::start_at(&root.file("usr/share/ovn/ovn-sb.ovsschema")?, Place::loopback()?)?;
-        let northd = start_northd(&northbound, &southbound, Northd::Default)?;
+        let northd = start_northd(&root, &northbound, &southbound, Northd::Default)?;
 
         add_chassis(&southbound, 0..objects::NODES)?;
 
@@ -81,8 +81,13 @@ impl Ovn {
 
     /// Restarts northd, and waits until it has caught up.
     pub(crate) fn restart_northd(&mut self, variant: Northd) -> Result<()> {
+        self.restart_northd_of(&Root::from_env()?, variant)
+    }
+
+    /// The same with the northd in another folder.
+    pub(crate) fn restart_northd_of(&mut self, root: &Root, variant: Northd) -> Result<()> {
         self.stop_northd();
-        self.northd = start_northd(&self.northbound, &self.southbound, variant)?;
+        self.northd = start_northd(root, &self.northbound, &self.southbound, variant)?;
         self.sync()
     }
 
@@ -138,20 +143,18 @@ impl Ovn {
 pub(crate) enum Northd {
     /// As in the image, with jemalloc.
     Default,
-    /// As in the image of release ea14a21f.
+    /// As with the chart value `ovn.northdShortcuts=false`.
     WithoutShortcuts,
-    /// As in earlier images, which also lack jemalloc.
-    Stock,
 }
 
-fn start_northd(northbound: &Northbound, southbound: &Server, variant: Northd) -> Result<Running> {
+fn start_northd(root: &Root, northbound: &Northbound, southbound: &Server, variant: Northd) -> Result<Running> {
     let folder = southbound.directory();
-    let mut northd = southbound.root().command("usr/bin/ovn-northd", folder)?;
+    let mut northd = root.command("usr/bin/ovn-northd", folder)?;
     northd.arg(format!("--ovnnb-db={}", northbound.address()));
     northd.arg(format!("--ovnsb-db=unix:{}", southbound.socket().display()));
     northd.env("OVN_NORTHD_SHORTCUTS", (variant == Northd::Default).to_string());
     northd.env("OVN_NORTHD_WAIT_FOR_CLIENTS", "true");
-    northd.envs((variant != Northd::Stock).then_some(("LD_PRELOAD", "libjemalloc.so.2")));
+    northd.env("LD_PRELOAD", "libjemalloc.so.2");
     Running::start(&mut northd, &folder.join("northd.log"))
 }
 

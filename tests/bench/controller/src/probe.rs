@@ -1,4 +1,4 @@
-//! Finds when new TCP connections begin to reach a server.
+//! Finds when new TCP connections begin or cease to reach a server.
 
 use std::collections::VecDeque;
 use std::net::{SocketAddr, TcpListener};
@@ -14,6 +14,8 @@ use crate::chassis::Plugged;
 const INTERVAL: Duration = Duration::from_millis(5);
 /// Older attempts are closed before they would send their SYN again.
 const OPEN_ATTEMPTS: usize = 100;
+/// Connections have ceased once none has arrived for this long.
+const SILENCE: Duration = Duration::from_millis(300);
 
 /// Listens in a pod.
 pub(crate) fn listen(server: &Plugged, port: u16) -> Result<TcpListener> {
@@ -34,8 +36,33 @@ pub(crate) fn first_connection(
     listener: TcpListener,
     patience: Duration,
 ) -> impl Future<Output = Result<Option<Instant>>> + use<> {
+    connect_until(client, target, patience, move || listener.accept().ok().map(|_| Instant::now()))
+}
+
+/// Likewise until it accepts no more, and returns the time of the last one.
+pub(crate) fn last_connection(
+    client: &Plugged,
+    target: SocketAddr,
+    listener: TcpListener,
+    patience: Duration,
+) -> impl Future<Output = Result<Option<Instant>>> + use<> {
+    let mut last = Instant::now();
+    connect_until(client, target, patience, move || {
+        while listener.accept().is_ok() {
+            last = Instant::now();
+        }
+        (last.elapsed() > SILENCE).then_some(last)
+    })
+}
+
+fn connect_until<F: FnMut() -> Option<Instant> + Send + 'static>(
+    client: &Plugged,
+    target: SocketAddr,
+    patience: Duration,
+    mut look: F,
+) -> impl Future<Output = Result<Option<Instant>>> + use<F> {
     let (netns, (sender, result)) = (client.netns.clone(), tokio::sync::oneshot::channel());
-    let attempts = move || {
+    let mut attempts = move || {
         lab::netns::enter(&netns)?;
         let (began, mut open) = (Instant::now(), VecDeque::new());
         while began.elapsed() < patience {
@@ -46,8 +73,8 @@ pub(crate) fn first_connection(
             open.truncate(OPEN_ATTEMPTS);
             open.push_front(socket);
             thread::sleep(INTERVAL);
-            if listener.accept().is_ok() {
-                return Ok(Some(Instant::now()));
+            if let Some(time) = look() {
+                return Ok(Some(time));
             }
         }
         Ok(None)

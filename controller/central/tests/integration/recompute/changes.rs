@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use rand::prelude::*;
 
+use super::tenants::{self, Tenant};
+
 const SWITCHES: u8 = 3;
 const PORTS: u8 = 9;
 const GROUPS: u8 = 4;
@@ -31,6 +33,7 @@ impl Network {
             ));
         }
         commands.push("lr-lb-add router lb2 -- ls-lb-add s0 lb2".to_owned());
+        commands.push(tenants::SHARED.to_owned());
         commands.extend((0..PORTS - 2).map(|port| self.port(port, random)));
         commands.extend((1..GROUPS).filter_map(|group| self.group(group, random)));
         commands.join(" -- ")
@@ -43,12 +46,13 @@ impl Network {
     }
 
     fn change(&mut self, random: &mut StdRng) -> Option<String> {
-        match random.random_range(0..40) {
+        match random.random_range(0..100) {
             0..10 => Some(self.port(random.random_range(0..PORTS), random)),
             10..22 => self.group(random.random_range(0..GROUPS), random),
             22..29 => self.address_set(random),
             29..37 => Some(vip(random)),
             37..39 => Some(acl(&format!("s{}", random.random_range(0..SWITCHES)), "udp", random)),
+            39..99 => Some(Tenant::any(random).change(random)),
             // This is rare, because the recompute that follows hides mistakes.
             _ => Some(self.second_router().to_owned()),
         }

@@ -2,6 +2,7 @@
 //! tried, from `WEIR_NORTHD_FIRST`.
 
 mod changes;
+mod tenants;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -12,9 +13,10 @@ use serde_json::Value;
 
 use crate::harness::{Cluster, text};
 use changes::Network;
+use tenants::Tenant;
 
 const HOST: u8 = 1;
-const COMPARISONS: usize = 4;
+const COMPARISONS: usize = 6;
 
 struct Ovn {
     cluster: Cluster,
@@ -134,4 +136,19 @@ fn pods_endpoints_and_policies_rebuild_all_address_sets_only_without_shortcuts(
         let is_incremental = ovn.counter("sync_to_sb_addr_set recompute") == before;
         assert_eq!(is_incremental, shortcuts && is_patched(), "{change}");
     }
+}
+
+#[rstest]
+fn a_tenant_comes_and_goes_without_a_recompute_only_with_shortcuts(#[values(true, false)] shortcuts: bool) {
+    let ovn = Ovn::start(shortcuts);
+    ovn.apply(&[Network::default().create(&mut StdRng::seed_from_u64(0))]);
+    let recomputes = || ["northd", "lflow"].map(|node| ovn.counter(&format!("{node} recompute")));
+
+    let tenants = [0, 1, 3].map(Tenant);
+    for change in tenants.map(Tenant::create).into_iter().chain(tenants.map(Tenant::delete)) {
+        let before = recomputes();
+        ovn.apply(&[&change]);
+        assert_eq!(recomputes() == before, shortcuts && is_patched(), "{change}");
+    }
+    assert_eq!(ovn.differences(), [""; 0]);
 }

@@ -1,11 +1,16 @@
 //! What a controller's rows cost northd and a node. An earlier release takes over each cluster for comparison.
 
 mod cluster;
+mod complete;
 mod tenants;
 mod tunnels;
 
-use anyhow::Result;
+use std::path::PathBuf;
 
+use anyhow::Result;
+use ovsdb::testing::real::Root;
+
+use self::complete::Class;
 use crate::ovn::Northd;
 use crate::report::number;
 use crate::rig::{Program, Rig};
@@ -17,6 +22,10 @@ pub enum Shape {
     Cluster,
     /// 5,000 tenants
     Tenants,
+    /// Tenants with a TenantNetwork, a service link, NAT and a policy each
+    Networks,
+    /// Routed tenants with a policy each
+    Routed,
     /// 300 tenants with one external network and one gateway node
     External,
     /// A node with 999 tunnels
@@ -25,9 +34,28 @@ pub enum Shape {
     Northd,
 }
 
-struct Contender {
+/// What to measure.
+#[derive(Debug, clap::Args)]
+pub struct Options {
+    /// The controller of an earlier release
+    #[arg(long, requires = "baseline_ovn")]
+    baseline: Option<String>,
+    /// The folder that `lab ovs-root` of that release prints
+    #[arg(long, requires = "baseline")]
+    baseline_ovn: Option<PathBuf>,
+    /// The clusters to measure
+    #[arg(long, value_delimiter = ',', default_value = "cluster,networks,routed,external,tunnels")]
+    shapes: Vec<Shape>,
+    /// The tenants of the shapes `networks` and `routed`
+    #[arg(long, default_value_t = 2000)]
+    tenants: usize,
+}
+
+pub(crate) struct Contender {
     program: Program,
-    is_baseline: bool,
+    /// The folder with its OVN.
+    pub(crate) ovn: Root,
+    pub(crate) is_baseline: bool,
 }
 
 impl Contender {
@@ -43,7 +71,7 @@ impl Contender {
             rig.wait_idle().await?;
             rig.wait_idle().await?;
         }
-        rig.ovn.restart_northd(if self.is_baseline { Northd::Stock } else { Northd::Default })?;
+        rig.ovn.restart_northd_of(&self.ovn, Northd::Default)?;
         rig.settle().await.map(drop)
     }
 }
@@ -80,13 +108,17 @@ fn median(mut values: Vec<f64>) -> f64 {
     values[values.len() / 2]
 }
 
-/// Measures the shapes and prints a table. The baseline gets the Service shards that its manual recommends.
-pub fn run(command: Vec<String>, baseline: Option<String>, shapes: &[Shape]) -> Result<()> {
-    let baseline = baseline.map(|path| [&[path, "--service-shards=64".into()], &command[1..]].concat());
-    let contender =
-        |command, is_baseline| Contender { program: Program { command, null: false }, is_baseline };
-    let mut contenders = vec![contender(command, false)];
-    contenders.extend(baseline.map(|command| contender(command, true)));
+/// Measures the shapes and prints a table.
+pub fn run(command: Vec<String>, options: &Options) -> Result<()> {
+    let Options { baseline, baseline_ovn, shapes, tenants } = options;
+    let program = |command| Program { command, null: false };
+    let flags = command[1..].to_vec();
+
+    let mut contenders = vec![Contender { program: program(command), ovn: Root::from_env()?, is_baseline: false }];
+    if let Some((path, ovn)) = baseline.as_ref().zip(baseline_ovn.as_ref()) {
+        let program = program([vec![path.clone()], flags].concat());
+        contenders.push(Contender { program, ovn: Root::at(ovn), is_baseline: true });
+    }
 
     let has_baseline = contenders.len() > 1 || shapes.iter().any(|shape| matches!(shape, Shape::Northd));
     if has_baseline {
@@ -101,6 +133,8 @@ pub fn run(command: Vec<String>, baseline: Option<String>, shapes: &[Shape]) -> 
             Shape::Cluster => cluster::run(&contenders, &mut figures)?,
             Shape::Northd => cluster::compare_northds(&contenders[0], &mut figures)?,
             Shape::Tenants => tenants::isolated(&contenders, &mut figures)?,
+            Shape::Networks => complete::run(&contenders, Class::Networks, *tenants, &mut figures)?,
+            Shape::Routed => complete::run(&contenders, Class::Routed, *tenants, &mut figures)?,
             Shape::External => tenants::external(&contenders, &mut figures)?,
             Shape::Tunnels => tunnels::run(&contenders[0].program, &mut figures)?,
         }

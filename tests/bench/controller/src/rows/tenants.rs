@@ -1,5 +1,6 @@
 //! Many tenants: northd's pass, and the flows of a gateway node.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -26,7 +27,7 @@ pub(super) fn isolated(contenders: &[Contender], figures: &mut Figures) -> Resul
         for contender in contenders {
             contender.take_over(rig).await?;
             let mut passes = Vec::new();
-            for _ in 0..if contender.is_baseline { 1 } else { 3 } {
+            for _ in 0..3 {
                 let before = idle_northd(rig).await?;
                 rig.ovn.recompute()?;
                 passes.push(idle_northd(rig).await? - before);
@@ -43,7 +44,7 @@ pub(super) fn isolated(contenders: &[Contender], figures: &mut Figures) -> Resul
 }
 
 /// Waits until northd is idle, and returns its CPU seconds.
-async fn idle_northd(rig: &Rig) -> Result<f64> {
+pub(super) async fn idle_northd(rig: &Rig) -> Result<f64> {
     loop {
         let before = procfs::thread_cpu_seconds(rig.ovn.northd.pid())?;
         sleep(Duration::from_millis(500)).await;
@@ -51,6 +52,21 @@ async fn idle_northd(rig: &Rig) -> Result<f64> {
             return Ok(before);
         }
     }
+}
+
+/// Creates the Subnet `wan`, with these nodes as its gateways.
+pub(super) async fn add_external_network(rig: &Rig, gateways: Range<usize>) -> Result<()> {
+    let label = json!({ "metadata": { "labels": { crds::keys::EXTERNAL_GW_LABEL: "true" } } });
+    for node in gateways {
+        rig.api.write("PATCH", &format!("/api/v1/nodes/{}", objects::node_name(node)), label.to_string()).await?;
+    }
+
+    let objects = vec![
+        custom("ProviderNetwork", "wire", &json!({ "defaultInterface": "eth1" })),
+        custom("Vlan", "flat", &json!({ "id": 0, "provider": "wire" })),
+        custom("Subnet", "wan", &json!({ "cidrBlock": "172.18.0.0/16", "vlan": "flat" })),
+    ];
+    rig.post([objects]).await.map(drop)
 }
 
 fn with_external_access(tenant: usize) -> Vec<Manifest> {
@@ -66,17 +82,8 @@ fn with_external_access(tenant: usize) -> Vec<Manifest> {
 pub(super) fn external(contenders: &[Contender], figures: &mut Figures) -> Result<()> {
     for contender in contenders {
         rig::run(&contender.program, 1, false, async |rig| {
-            let label = json!({ "metadata": { "labels": { crds::keys::EXTERNAL_GW_LABEL: "true" } } });
-            rig.api
-                .write("PATCH", &format!("/api/v1/nodes/{}", objects::node_name(0)), label.to_string())
-                .await?;
-            rig.post([vec![
-                custom("ProviderNetwork", "wire", &json!({ "defaultInterface": "eth1" })),
-                custom("Vlan", "flat", &json!({ "id": 0, "provider": "wire" })),
-                custom("Subnet", "wan", &json!({ "cidrBlock": "172.18.0.0/16", "vlan": "flat" })),
-            ]])
-            .await?;
-            let chassis = Chassis::start(rig)?;
+            add_external_network(rig, 0..1).await?;
+            let chassis = Chassis::start_of(rig, contender)?;
             chassis.vsctl(
                 "add-br br-wire -- set Bridge br-wire datapath_type=netdev \
                  -- set Open_vSwitch . external_ids:ovn-bridge-mappings=wire:br-wire",
