@@ -18,4 +18,5 @@ pub(super) mod standby;
 pub(crate) mod switch_ports;
 pub(super) mod u2o;
 pub(super) mod usage;
+mod usage_budget;
 pub(super) mod vips;

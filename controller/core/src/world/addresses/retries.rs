@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The next retry waits a millisecond for this many ports.
-const PORTS_PER_MS: usize = 32;
+/// The next retry waits a millisecond for this many ports. Trying them takes about a tenth of that.
+const PORTS_PER_MS: usize = 4;
 
 #[derive(Default)]
 pub(super) struct Retries {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::usage_budget::{Budget, is_urgent};
 use crate::ipam::Ipam;
 use crate::model::dependencies::{ReadKey, StoreKey};
 use crate::model::projected::Usage;
@@ -19,18 +20,6 @@ const USAGE_EVERY_MS: u64 = 1000;
 const USAGE_EACH_MS: u64 = 20;
 /// But not longer than this.
 const USAGE_LONGEST_MS: u64 = 10_000;
-/// The API server sends each status to every node. One subnet's ranges may take this many bytes per millisecond.
-const WATCH_BYTES_PER_MS: usize = 100;
-const LONGEST_PERIOD_MS: u64 = 60_000;
-
-/// Whether a status of this size may be written again, given the times of the last round of updates and of this one.
-fn has_turn(usage: &Usage, nodes: usize, last_ms: u64, now_ms: u64) -> bool {
-    let ranges =
-        [&usage.v4_available_range, &usage.v4_using_range, &usage.v6_available_range, &usage.v6_using_range];
-    let bytes = nodes * ranges.into_iter().map(String::len).sum::<usize>();
-    let period = LONGEST_PERIOD_MS.min((bytes / WATCH_BYTES_PER_MS) as u64);
-    period <= USAGE_EVERY_MS || last_ms / period != now_ms / period
-}
 
 #[derive(Default)]
 pub(in crate::world) struct UsageState {
@@ -38,6 +27,8 @@ pub(in crate::world) struct UsageState {
     published: Views<Usage>,
     /// Subnets whose usage may have changed since it was published.
     stale: BTreeSet<Arc<str>>,
+    /// Subnets whose changes wait for their turn.
+    budget: Budget,
     /// Subnets that were reconfigured since the last update. They do not wait for their turn.
     reconfigured: BTreeSet<Arc<str>>,
     updated_at_ms: Option<u64>,
@@ -58,6 +49,7 @@ impl UsageState {
 
     pub(in crate::world) fn forget(&mut self, subnet: &Arc<str>) {
         self.published.set(subnet, None);
+        self.budget.leave(subnet);
     }
 
     pub(in crate::world) fn take_changed(&mut self) -> impl Iterator<Item = ReadKey> {
@@ -65,7 +57,11 @@ impl UsageState {
     }
 
     pub(in crate::world) fn wake_at(&self, now_ms: u64) -> Option<u64> {
-        (!self.stale.is_empty()).then(|| self.due(now_ms))
+        (!self.is_settled()).then(|| self.due(now_ms))
+    }
+
+    fn is_settled(&self) -> bool {
+        self.stale.is_empty() && self.budget.is_idle()
     }
 
     fn due(&self, now_ms: u64) -> u64 {
@@ -75,7 +71,7 @@ impl UsageState {
 
     /// Compares with the allocations, unless an update is still due.
     pub(in crate::world) fn verify(&self, ipam: &Ipam, found: &mut Differences) {
-        if !self.stale.is_empty() {
+        if !self.is_settled() {
             return;
         }
 
@@ -96,22 +92,23 @@ impl World {
         self.usage.stale.extend(changed);
         self.usage.stale.extend(self.ipam.take_changed());
         let reconfigured = std::mem::take(&mut self.usage.reconfigured);
-        if self.usage.stale.is_empty() {
+        if self.usage.is_settled() {
             return;
         }
+
         // Do not delay what blocks a deletion, or who holds a new gateway address.
         let at_once =
             self.terminating_subnets.iter().chain(&self.pools.terminating_subnets).chain(&reconfigured);
-        let mut now =
-            BTreeSet::from_iter(at_once.filter(|subnet| self.usage.stale.contains(*subnet)).cloned());
+        let is_behind = |subnet: &&Arc<str>| self.usage.stale.contains(*subnet) || self.usage.budget.waits(subnet);
+        let mut now = BTreeSet::from_iter(at_once.filter(is_behind).cloned());
         if self.usage.due(now_ms) <= now_ms {
-            let last_ms = self.usage.updated_at_ms.replace(now_ms).unwrap_or_default();
-            let is_due =
-                |subnet: &&Arc<str>| has_turn(&self.usage(subnet), self.nodes.len(), last_ms, now_ms);
-            now.extend(self.usage.stale.iter().filter(is_due).cloned());
+            self.usage.updated_at_ms = Some(now_ms);
+            now.extend(self.due_subnets(now_ms));
         }
+
         for subnet in now {
             self.usage.stale.remove(&subnet);
+            self.usage.budget.leave(&subnet);
             let mut usage = self.ipam.usage(&subnet);
             if self.subnet_views.get(&subnet).is_some_and(|view| view.deleting) {
                 let mut first: BTreeSet<Arc<str>> = self.ipam.holders(&subnet, HOLDERS).into_iter().collect();
@@ -132,28 +129,29 @@ impl World {
         }
     }
 
+    /// The stale subnets that cannot wait, and those whose turn has come.
+    fn due_subnets(&mut self, now_ms: u64) -> Vec<Arc<str>> {
+        let mut due = Vec::new();
+        for subnet in std::mem::take(&mut self.usage.stale) {
+            let current = self.ipam.usage(&subnet);
+            let published = self.usage.published.get(&subnet);
+            if published.is_none_or(|it| **it == current || is_urgent(it, &current))
+                || self.pools.lacking.contains(&subnet)
+            {
+                due.push(subnet);
+            } else {
+                // Nodes do not watch IPPools.
+                self.project_pool_usage(&subnet);
+                self.usage.budget.queue(subnet, &current, now_ms);
+            }
+        }
+
+        due.extend(self.usage.budget.take_turns(self.nodes.len(), now_ms));
+        due
+    }
+
     /// The usage that units see is the current one.
     pub(crate) fn usage_settled(&self) -> bool {
-        self.usage.stale.is_empty()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[rstest::rstest]
-    #[case(10_000, 10, 600)]
-    #[case(100, 1000, 600)]
-    #[case(5000, 1000, 12)]
-    #[case(150_000, 1000, 10)]
-    fn a_large_status_is_written_less_often_in_a_large_cluster(
-        #[case] bytes: usize,
-        #[case] nodes: usize,
-        #[case] writes: usize,
-    ) {
-        let usage = Usage { v4_using_range: "x".repeat(bytes), ..Usage::default() };
-        let turns = (0..600).filter(|second| has_turn(&usage, nodes, second * 1000, (second + 1) * 1000));
-        assert_eq!(turns.count(), writes);
+        self.usage.is_settled()
     }
 }
