@@ -75,6 +75,7 @@ image-dpdk: image ## Build the variant for DPDK nodes, as IMAGE-dpdk; see docs/t
 	  $(BUILD_IMAGE) --file deploy/dpdk.Dockerfile --tag $(IMAGE)-dpdk --build-arg WEIR_IMAGE=$(IMAGE) $${files:+--build-context "ovn-files=$$files"} \
 	  $(call build_args,WEIR_DEBIAN_MIRROR WEIR_DEBIAN_SNAPSHOT) $(IMAGE_FLAGS) .
 
+release: CARGO_PROFILE ?= shipped
 release: image ## Write the image, the chart, the static CLI, SBOMs and checksums to RELEASE_DIR
 	@deploy/tools/release.sh $(VERSION) $(RELEASE_DIR) $(IMAGE) $(CONTAINER_TOOL)
 
@@ -202,7 +203,7 @@ test-meters test-ipvs test-ipsec test-wireguard: test-%: $(LAB) tools
 	@$(LAB) uml -- $(NEXTEST) --profile lab --test lifecycle --no-capture kernel::$*::
 
 # The profile that releases ship. WEIR_LAB_PROFILE=dev compiles much faster.
-test-package: export WEIR_LAB_PROFILE ?= dist
+test-package: export WEIR_LAB_PROFILE ?= shipped
 
 # These roll back to releases whose OVN is that of Debian's stable suite.
 test-upgrade test-migrate: export WEIR_OVN := $(or $(OVN),stable)
