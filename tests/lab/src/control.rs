@@ -156,6 +156,10 @@ pub fn launch(lab: &Lab, name: &str, netns: &str, group: &str, start: &mut Comma
     launch.start(start).map(drop).with_context(|| format!("cannot start {name}"))
 }
 
+/// The lab of the controller's benchmarks. Its API server runs without two admission plugins, whose lookups in each
+/// namespace would limit the rate of new pods in some rounds and not in others.
+pub const BENCH: &str = "bench";
+
 /// Command-line arguments of a component.
 fn arguments(lab: &Lab, component: &str) -> Result<Vec<String>> {
     let plan = &lab.plan;
@@ -176,7 +180,7 @@ fn arguments(lab: &Lab, component: &str) -> Result<Vec<String>> {
             "--unsafe-no-fsync".into(),
             "--log-level=warn".into(),
         ],
-        "kube-apiserver" => vec![
+        "kube-apiserver" => [
             "--etcd-servers=http://127.0.0.1:2379".into(),
             format!("--bind-address={any}"),
             format!("--advertise-address={}", plan.primary(Net::Management, HOST_CONTROL)),
@@ -207,7 +211,10 @@ fn arguments(lab: &Lab, component: &str) -> Result<Vec<String>> {
             format!("--proxy-client-key-file={}", pki("front-proxy-client.key")),
             format!("--audit-policy-file={}", pki("audit-policy.json")),
             format!("--audit-log-path={}", lab.path("log/audit.json").display()),
-        ],
+        ]
+        .into_iter()
+        .chain((plan.name == BENCH).then(|| "--disable-admission-plugins=LimitRanger,ResourceQuota".into()))
+        .collect(),
         "kube-controller-manager" => [
             format!("--kubeconfig={config}"),
             format!("--authentication-kubeconfig={config}"),

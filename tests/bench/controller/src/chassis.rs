@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use anyhow::Result;
 use lab::api::text;
 use ovsdb::testing::real::{Root, Server};
+use test_support::procfs;
 
 use crate::objects::{self, Pod};
 use crate::process::Running;
@@ -33,41 +34,60 @@ fn vsctl(database: &Server, arguments: &str) -> Result<()> {
 
 impl Chassis {
     pub(crate) fn start(rig: &Rig) -> Result<Self> {
-        Self::start_from(rig, &Root::from_env()?)
+        Self::start_from(rig, &Root::from_env()?, 0, "netdev")
     }
 
     /// Starts it as a contender's release does.
     pub(crate) fn start_of(rig: &Rig, contender: &Contender) -> Result<Self> {
-        Self::start_from(rig, &contender.ovn)
+        Self::start_from(rig, &contender.ovn, 0, "netdev")
     }
 
-    fn start_from(rig: &Rig, root: &Root) -> Result<Self> {
+    /// The same for any node. It carries no traffic, so several can run at once.
+    pub(crate) fn start_silent(rig: &Rig, contender: &Contender, node: usize) -> Result<Self> {
+        Self::start_from(rig, &contender.ovn, node, "dummy")
+    }
+
+    fn start_from(rig: &Rig, root: &Root, node: usize, datapath: &str) -> Result<Self> {
         let database = Server::vswitch()?;
-        let name = objects::node_name(0);
+        let name = objects::node_name(node);
         vsctl(
             &database,
             &format!(
                 "--no-wait init -- set Open_vSwitch . external_ids:system-id={name} external_ids:hostname={name} \
                  external_ids:ovn-remote=unix:{} external_ids:ovn-encap-type=geneve external_ids:ovn-encap-ip={} \
-                 external_ids:ovn-bridge-datapath-type=netdev \
-                 -- add-br br-int -- set Bridge br-int datapath_type=netdev fail_mode=secure",
+                 external_ids:ovn-bridge-datapath-type={datapath} \
+                 -- add-br br-int -- set Bridge br-int datapath_type={datapath} fail_mode=secure",
                 rig.ovn.southbound.socket().display(),
-                objects::node_ip(0),
+                objects::node_ip(node),
             ),
         )?;
         let start = |program: &str, log: &str, arguments: &[&str]| {
             let mut command = root.command(program, database.directory())?;
             command.arg(format!("unix:{}", database.socket().display())).args(arguments);
-            Running::start(&mut command, &rig.lab.path(log))
+            Running::start(&mut command, &rig.lab.path(format!("log/{log}-{name}.log")))
         };
         let options = ["--enable-dummy", "--disable-system"];
-        let switch = start("usr/lib/openvswitch-switch/ovs-vswitchd", "log/ovs-vswitchd.log", &options)?;
-        let controller = start("usr/bin/ovn-controller", "log/ovn-controller.log", &[])?;
+        let switch = start("usr/lib/openvswitch-switch/ovs-vswitchd", "ovs-vswitchd", &options)?;
+        let controller = start("usr/bin/ovn-controller", "ovn-controller", &[])?;
         Ok(Self { controller, switch, database })
     }
 
     pub(crate) fn vsctl(&self, arguments: &str) -> Result<()> {
         vsctl(&self.database, arguments)
+    }
+
+    /// Makes ovn-controller compute all flows again.
+    pub(crate) fn recompute(&self) -> Result<()> {
+        let folder = self.database.directory();
+        let socket = format!("--target={}/ovn-controller.{}.ctl", folder.display(), self.controller.pid());
+        self.database.root().run("usr/bin/ovn-appctl", folder, &[&socket, "inc-engine/recompute"])?;
+        Ok(())
+    }
+
+    /// The resident KiB of ovn-controller and ovs-vswitchd.
+    pub(crate) fn kib(&self) -> Result<f64> {
+        let kib = procfs::status(self.controller.pid(), "VmRSS")? + procfs::status(self.switch.pid(), "VmRSS")?;
+        Ok(kib as f64)
     }
 
     /// The number of OpenFlow flows in `br-int`.

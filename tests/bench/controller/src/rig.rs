@@ -22,7 +22,7 @@ use crate::ovn::Ovn;
 use crate::process::{Running, cpu_seconds, reset_peak_memory};
 use crate::sample::{Sample, Step};
 
-const LAB: &str = "bench";
+const LAB: &str = control::BENCH;
 /// The gateway of the default subnet.
 pub(crate) const GATEWAY: &str = "10.16.0.1";
 /// The controller's user in the audit log.

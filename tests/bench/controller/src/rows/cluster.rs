@@ -78,7 +78,7 @@ pub(super) fn run(contenders: &[Contender], figures: &mut Figures) -> Result<()>
         let addresses = grow(rig).await?;
         for (round, contender) in contenders.iter().enumerate() {
             contender.take_over(rig).await?;
-            measure(rig, &addresses, PODS + round * SAMPLES, figures).await?;
+            measure(rig, contender, &addresses, PODS + round * SAMPLES, figures).await?;
         }
         rig.ovn.stop_northd();
         rig.post((NODES..WATCHERS).map(|node| vec![objects::node(node)])).await?;
@@ -104,10 +104,10 @@ pub(super) fn compare_northds(contender: &Contender, figures: &mut Figures) -> R
     rig::run(&contender.program, APPS, false, async |rig| {
         let addresses = grow(rig).await?;
         contender.take_over(rig).await?;
-        measure(rig, &addresses, PODS, figures).await?;
+        measure(rig, contender, &addresses, PODS, figures).await?;
 
         rig.ovn.restart_northd(Northd::WithoutShortcuts)?;
-        measure(rig, &addresses, PODS + SAMPLES, figures).await
+        measure(rig, contender, &addresses, PODS + SAMPLES, figures).await
     })
     .map(drop)
 }
@@ -130,8 +130,8 @@ async fn grow(rig: &mut Rig) -> Result<Addresses> {
     Ok(addresses)
 }
 
-async fn measure(rig: &Rig, addresses: &Addresses, first_pod: usize, figures: &mut Figures) -> Result<()> {
-    let chassis = Chassis::start(rig)?;
+async fn measure(rig: &Rig, contender: &Contender, addresses: &Addresses, first_pod: usize, figures: &mut Figures) -> Result<()> {
+    let chassis = Chassis::start_of(rig, contender)?;
     let local = Vec::from_iter((0..PODS).filter(|number| node_of(*number) == 0).map(|it| Pod::new(it, APPS)));
     chassis.bind(local.iter().copied())?;
     chassis.vsctl(&format!("wait-until Interface {} external_ids:ovn-installed=true", local[0].name()))?;
@@ -148,9 +148,7 @@ async fn measure(rig: &Rig, addresses: &Addresses, first_pod: usize, figures: &m
         times.push(northd_ms("POST", pod(number)).await?);
     }
     figures.add("200 nodes: a node's flows", chassis.flows()?);
-    let kib =
-        procfs::status(chassis.controller.pid(), "VmRSS")? + procfs::status(chassis.switch.pid(), "VmRSS")?;
-    figures.add("200 nodes: MiB of its ovn-controller and ovs-vswitchd", kib as f64 / 1024.0);
+    figures.add("200 nodes: MiB of its ovn-controller and ovs-vswitchd", chassis.kib()? / 1024.0);
     figures.add("200 nodes: northd's ms for a pod", median(times));
     for (number, kind) in KINDS.into_iter().enumerate() {
         let mut times = Vec::new();

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod complete;
+mod pods;
 mod tenants;
 mod tunnels;
 
@@ -20,6 +21,8 @@ use crate::rig::{Program, Rig};
 pub enum Shape {
     /// 200 nodes, 10 subnets, 6,000 pods, 600 policies and 2,000 Services
     Cluster,
+    /// A node while the cluster grows to 10,000 pods
+    Pods,
     /// 5,000 tenants
     Tenants,
     /// Tenants with a TenantNetwork, a service link, NAT and a policy each
@@ -44,7 +47,7 @@ pub struct Options {
     #[arg(long, requires = "baseline")]
     baseline_ovn: Option<PathBuf>,
     /// The clusters to measure
-    #[arg(long, value_delimiter = ',', default_value = "cluster,networks,routed,external,tunnels")]
+    #[arg(long, value_delimiter = ',', default_value = "cluster,pods,networks,routed,external,tunnels")]
     shapes: Vec<Shape>,
     /// The tenants of the shapes `networks` and `routed`
     #[arg(long, default_value_t = 2000)]
@@ -132,6 +135,7 @@ pub fn run(command: Vec<String>, options: &Options) -> Result<()> {
         match shape {
             Shape::Cluster => cluster::run(&contenders, &mut figures)?,
             Shape::Northd => cluster::compare_northds(&contenders[0], &mut figures)?,
+            Shape::Pods => pods::run(&contenders, &mut figures)?,
             Shape::Tenants => tenants::isolated(&contenders, &mut figures)?,
             Shape::Networks => complete::run(&contenders, Class::Networks, *tenants, &mut figures)?,
             Shape::Routed => complete::run(&contenders, Class::Routed, *tenants, &mut figures)?,
