@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the parts that have not passed on the present sources, and records each result in docs/reference/results.md.
+# Runs the parts that have not passed on the present sources, and records each result in tests/qualification.md.
 # usage: qualify.sh "ALL PARTS" ["SELECTED PARTS"]
 #
 # A part is a target of make, or conformance-SUITE. Selected parts run even if they have passed.
@@ -7,7 +7,7 @@ set -uo pipefail
 cd "$(dirname "$0")/../.." || exit
 read -ra all <<<"$1"
 read -ra selected <<<"${2:-}"
-page=docs/reference/results.md
+page=tests/qualification.md
 sources=(-- . ':!*.md')
 
 fail() { echo "qualify: $*" >&2; exit 2; }
