@@ -148,7 +148,7 @@ async fn a_router_answers_for_an_ip_until_its_last_load_balancer_leaves_it() {
     assert!(answers("192.0.2.11"));
 }
 
-/// Debian's northd 26.03.1 aborts here; the patch `recompute-for-deleted-routers` corrects it.
+/// Debian's northd 26.03.1 aborts here; the patch `update-topology` corrects it.
 #[tokio::test(flavor = "multi_thread")]
 async fn northd_survives_the_deletion_of_a_router_that_has_just_lost_its_ports() {
     let rig = Rig::new().await;

@@ -16,6 +16,8 @@ use changes::Network;
 use tenants::Tenant;
 
 const HOST: u8 = 1;
+/// Marks a command of `ovn-sbctl`.
+const SOUTHBOUND: &str = "southbound ";
 const COMPARISONS: usize = 6;
 
 struct Ovn {
@@ -31,7 +33,11 @@ impl Ovn {
         cluster.healthy(&[HOST]);
 
         let pid = std::fs::read_to_string(cluster.path(HOST, "ovn-northd.pid")).unwrap();
-        Self { cluster, northd: Pid::from_raw(pid.trim().parse().unwrap()) }
+        let ovn = Self { cluster, northd: Pid::from_raw(pid.trim().parse().unwrap()) };
+        for (host, name) in tenants::CHASSIS.iter().enumerate() {
+            ovn.run("ovn-sbctl", &format!("chassis-add {name} geneve 192.0.2.20{host}"));
+        }
+        ovn
     }
 
     fn run(&self, program: &str, line: &str) -> String {
@@ -44,7 +50,10 @@ impl Ovn {
     fn apply(&self, transactions: &[impl AsRef<str>]) {
         kill(self.northd, Signal::SIGSTOP).unwrap();
         for line in transactions {
-            self.run("ovn-nbctl", line.as_ref());
+            match line.as_ref().strip_prefix(SOUTHBOUND) {
+                Some(line) => self.run("ovn-sbctl", line),
+                None => self.run("ovn-nbctl", line.as_ref()),
+            };
         }
         kill(self.northd, Signal::SIGCONT).unwrap();
 
@@ -68,7 +77,7 @@ impl Ovn {
 /// Debian's stable OVN is not patched.
 fn is_patched() -> bool {
     let list = Root::from_env().unwrap().file("usr/share/ovn/weir-patches");
-    list.is_ok_and(|list| std::fs::read_to_string(list).unwrap().contains("turn-off-shortcuts"))
+    list.is_ok_and(|list| std::fs::read_to_string(list).unwrap().contains("update-topology"))
 }
 
 #[test]

@@ -2,7 +2,10 @@
 
 use rand::prelude::*;
 
+use super::SOUTHBOUND;
+
 const TENANTS: u8 = 4;
+pub(super) const CHASSIS: [&str; 2] = ["first", "second"];
 
 /// The switches that all tenants share, and the meters.
 pub(super) const SHARED: &str = "ls-add wan -- lsp-add wan physical -- lsp-set-type physical localnet \
@@ -33,7 +36,8 @@ impl Tenant {
             30..32 => self.delete_uplink(),
             32..35 => self.link(),
             35..37 => self.delete_link(),
-            37..59 => self.edit(random),
+            37..40 => self.bind(random),
+            40..59 => self.edit(random),
             _ => self.irregularity(random),
         };
         self.fill(&commands)
@@ -126,13 +130,20 @@ impl Tenant {
             .to_owned()
     }
 
+    /// As a node does.
+    fn bind(self, random: &mut StdRng) -> String {
+        let chassis = CHASSIS.choose(random).unwrap();
+        let port = ["pod#", "cr-v#-wan"].choose(random).unwrap();
+        format!("{SOUTHBOUND}--id=@host get Chassis {chassis} -- --if-exists set Port_Binding {port} chassis=@host")
+    }
+
     fn edit(self, random: &mut StdRng) -> String {
         let balancer = random.random_range(0..3);
         let copp = random.random_range(0..2);
         let host = random.random_range(2..5);
         let priority = random.random_range(98..102);
 
-        let edit = match random.random_range(0..15) {
+        let edit = match random.random_range(0..17) {
             0 => format!("ls-copp-add copp{copp} n#"),
             1 => format!("lr-copp-add copp{copp} v#"),
             2 => "clear Logical_Switch n# copp -- clear Logical_Router v# copp".to_owned(),
@@ -147,6 +158,8 @@ impl Tenant {
             11 => format!("--may-exist qos-add wan to-lport 10# ip4 rate={priority}"),
             12 => format!("--if-exists set Gateway_Chassis v#-wan-second priority={priority}"),
             13 => format!("--if-exists set Logical_Switch_Port pod# enabled={}", copp == 0),
+            14 => "--if-exists set Logical_Switch_Port wan-v# options:nat-addresses=router".to_owned(),
+            15 => format!("set Logical_Switch_Port physical options:weir-gateways={host}"),
             _ => format!("set Load_Balancer lb{balancer} options:reject=true vips:\"10.96.0.9:80\"=\"\""),
         };
         format!("{} -- --may-exist ls-add n# -- {edit}", self.router())
