@@ -35,6 +35,9 @@ pub use process::run;
 
 /// Maximum duration of a batch, so that diagnostics and the heartbeat run under any load.
 const BATCH: Duration = Duration::from_millis(50);
+/// Each write comes back through a watch. Taking one of each in turn would never shorten a backlog, and the core would
+/// repeat the writes that it has not seen.
+const DELIVERIES_PER_REPLY: usize = 8;
 /// Maximum interval between heartbeats.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 /// Minimum interval between snapshots for metrics and probes, which are not free to compute.
@@ -207,7 +210,7 @@ impl Engine {
         self.published.map_or(Duration::ZERO, |at| PUBLISH.saturating_sub(at.elapsed()))
     }
 
-    /// Handles at most one ready input from each source. Returns `false` if there was none.
+    /// Handles a few ready inputs from each source. Returns `false` if there was none.
     fn take_ready(&mut self, sources: &mut Sources) -> bool {
         let mut any = false;
         if let Ok(change) = sources.leadership.try_recv() {
@@ -222,7 +225,7 @@ impl Engine {
             self.reply(id, result);
             any = true;
         }
-        if let Ok(delivery) = sources.watches.try_recv() {
+        for delivery in std::iter::from_fn(|| sources.watches.try_recv().ok()).take(DELIVERIES_PER_REPLY) {
             self.watched(delivery);
             any = true;
         }
