@@ -1,8 +1,10 @@
 //! Reads objects with `kubectl get`.
 
 use anyhow::{Context, Result};
+use crds::KindInfo;
 use k8s_openapi::api::core::v1::Event;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::{Cluster, MetaExt, Object, Typed};
@@ -13,6 +15,18 @@ pub(crate) fn resource<K: Typed>() -> String {
         true => format!("{}.{}", K::plural(&()), crds::GROUP),
         false => K::plural(&()).into_owned(),
     }
+}
+
+/// The kinds of which each tenant has one or more.
+const NUMEROUS: [&str; 6] = ["Vpc", "Subnet", "Vip", "OvnEip", "OvnSnatRule", "TenantNetwork"];
+
+fn items(list: &[u8]) -> Result<Vec<Object>> {
+    #[derive(Deserialize)]
+    struct List {
+        items: Vec<Object>,
+    }
+
+    Ok(serde_json::from_slice::<List>(list)?.items)
 }
 
 impl Cluster {
@@ -34,10 +48,40 @@ impl Cluster {
         Ok(self.list_any(&[resource::<K>()], flags)?.into_iter().map(|object| object.decode()).collect())
     }
 
+    /// All objects of a kind, in the whole cluster.
+    pub(crate) fn list_all<K: Typed>(&self) -> Result<Vec<K>> {
+        Ok(self.list_path(&K::url_path(&(), None))?.iter().map(Object::decode).collect())
+    }
+
+    /// kubectl passes the answer on as it is. That takes a tenth of the time in which it would print the objects itself.
+    fn list_path(&self, path: &str) -> Result<Vec<Object>> {
+        items(&self.pipe(&["get", "--raw", path], b"")?)
+    }
+
+    /// All objects of those of Weir's kinds that the cluster has, in the order of the kinds.
+    pub(crate) fn list_custom(&self, kinds: &[&KindInfo]) -> Result<Vec<Object>> {
+        let (many, few): (Vec<&KindInfo>, Vec<_>) = kinds.iter().partition(|kind| NUMEROUS.contains(&kind.kind));
+        let few = Vec::from_iter(few.iter().map(|kind| format!("{}.{}", kind.plural, crds::GROUP)));
+        let list = |kind: &KindInfo| match self.list_path(&format!("/apis/{}/{}", crds::API_VERSION, kind.plural)) {
+            Err(error) if error.to_string().contains("(NotFound)") => Ok(Vec::new()),
+            objects => objects,
+        };
+
+        let mut objects = std::thread::scope(|scope| {
+            let threads = Vec::from_iter(many.iter().map(|kind| scope.spawn(|| list(kind))));
+            let mut objects = self.list_served(&few, &["--all-namespaces"])?;
+            for thread in threads {
+                objects.extend(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
+            }
+            anyhow::Ok(objects)
+        })?;
+        objects.sort_by_cached_key(|object| kinds.iter().position(|kind| kind.kind == object.kind()));
+        Ok(objects)
+    }
+
     /// Like [`Self::list`], for several kinds in one call. The objects are in the order of their kinds.
     pub(crate) fn list_any(&self, kinds: &[String], flags: &[&str]) -> Result<Vec<Object>> {
-        let list = self.pipe(&[&["get", "--output=json", &kinds.join(",")], flags].concat(), b"")?;
-        Ok(serde_json::from_value(serde_json::from_slice::<Value>(&list)?["items"].take())?)
+        items(&self.pipe(&[&["get", "--output=json", &kinds.join(",")], flags].concat(), b"")?)
     }
 
     /// Like [`Self::list_any`], without the kinds that a cluster of an earlier release lacks.

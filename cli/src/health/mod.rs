@@ -54,8 +54,7 @@ pub(crate) struct Snapshot {
 impl Snapshot {
     pub(crate) fn load(cluster: &Cluster) -> Result<Self> {
         const ALL: &str = "--all-namespaces";
-        let kinds = crds::KINDS.iter().filter(|kind| kind.has_conditions);
-        let kinds: Vec<_> = kinds.map(|kind| format!("{}.kubeovn.io", kind.plural)).collect();
+        let kinds = Vec::from_iter(crds::KINDS.iter().filter(|kind| kind.has_conditions));
         let pending_pods = cluster.list(&["--field-selector=status.phase=Pending", ALL])?;
         let warnings = if pending_pods.is_empty() {
             Vec::new()
@@ -63,8 +62,8 @@ impl Snapshot {
             cluster.list(&["--field-selector=type=Warning,involvedObject.kind=Pod", ALL])?
         };
         Ok(Self {
-            objects: cluster.list_served(&kinds, &[ALL])?,
-            nodes: cluster.list(&[ALL])?,
+            objects: cluster.list_custom(&kinds)?,
+            nodes: cluster.list_all()?,
             pending_pods,
             warnings,
         })

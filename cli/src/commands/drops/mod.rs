@@ -133,7 +133,7 @@ struct Names {
 impl Names {
     fn read(cluster: &Cluster) -> Result<Self> {
         let started = Instant::now();
-        let owners = Owners::new(&cluster.list(&[])?, &cluster.list(&[])?);
+        let owners = Owners::new(&cluster.list_all()?, &cluster.list_all()?);
         // A large cluster is listed less often.
         let expires = Instant::now() + (started.elapsed() * 10).max(Duration::from_secs(2));
         Ok(Self { owners, policies: HashMap::new(), objects: HashMap::new(), expires })

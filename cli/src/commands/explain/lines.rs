@@ -141,7 +141,7 @@ pub(super) fn interfaces_of(pod: &Pod, only: Option<&Nic>, lines: &mut Lines) {
 /// The addresses of a stopped VM.
 pub(super) fn retained(cluster: &Cluster, vm: &ObjectMeta, lines: &mut Lines) -> Result<()> {
     lines.push(("State", "not running".into()));
-    for crds::Ip { spec, .. } in cluster.list(&[])? {
+    for crds::Ip { spec, .. } in cluster.list_all()? {
         if (&*spec.pod_type, &*spec.namespace, &*spec.pod_name)
             == ("VirtualMachine", vm.namespace(), vm.name())
         {

@@ -27,7 +27,7 @@ pub(super) struct Ports {
 impl Ports {
     /// The ports come last, because a controller creates one before its IP object.
     pub(super) fn read(api: &Api) -> Result<Self> {
-        let ips = api.cluster.list(&[])?;
+        let ips = api.cluster.list_all()?;
         let names = r#"--output=jsonpath={range .items[*]}{.metadata.namespace}/{.metadata.name}{"\n"}{end}"#;
         let alive = "--field-selector=status.phase!=Failed,status.phase!=Succeeded";
         let pods = String::from_utf8(api.run(&["get", "pods", "--all-namespaces", alive, names])?)?;

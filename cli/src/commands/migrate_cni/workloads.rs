@@ -44,7 +44,7 @@ pub(super) const LOSSES: [Loss; 3] = [
 
 /// The pods of all namespaces that have or will get an address from a plugin.
 pub(super) fn pods(cluster: &Cluster) -> Result<Vec<Pod>> {
-    Ok(cluster.list::<Pod>(&["--all-namespaces"])?.into_iter().filter(has_pod_network).collect())
+    Ok(cluster.list_all::<Pod>()?.into_iter().filter(has_pod_network).collect())
 }
 
 pub(super) fn has_pod_network(pod: &Pod) -> bool {

@@ -166,7 +166,7 @@ impl Destination {
         if let Ok(address) = text.parse::<IpAddr>() {
             let has =
                 |service: &Service| cluster_ips(service).chain(ingress_ips(service)).any(|ip| ip == address);
-            let service = cluster.list(&["--all-namespaces"])?.into_iter().find(has);
+            let service = cluster.list_all()?.into_iter().find(has);
             return Ok(Self { address: Some(address), port: None, service });
         }
         if let Some((name, namespace)) =

@@ -50,7 +50,7 @@ impl<'a> Context<'a> {
         packet: &'a Packet<'a>,
         service: Option<String>,
     ) -> Result<Self> {
-        let subnets = cluster.list::<Subnet>(&[])?;
+        let subnets = cluster.list_all::<Subnet>()?;
         let network = |it: &Subnet| Some((it.metadata.name().to_owned(), it.metadata.generated_for()?.1));
         let networks = subnets.iter().filter_map(network).collect();
         let subnets = subnets.into_iter().map(|subnet| (subnet.metadata.name().to_owned(), subnet.spec));

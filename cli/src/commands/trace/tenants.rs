@@ -62,7 +62,7 @@ pub(super) fn balancer(
     if !rows.any(|row| has(row, &packet.to.to_string())) {
         return Ok(None);
     }
-    let mut rules = cluster.list::<OvnFip>(&[])?.into_iter().map(OvnNat::from);
+    let mut rules = cluster.list_all::<OvnFip>()?.into_iter().map(OvnNat::from);
     let rule = rules.find(|rule| rule.eip(packet.to) == Some(packet.to));
     Ok(Some(
         rule.map_or_else(|| ("Pod", format!("with the EIP {}", packet.to)), |rule| (rule.kind, rule.name)),
@@ -136,9 +136,8 @@ pub(super) fn source_rule(
         return Ok(Some((eip, ("Service", service))));
     }
 
-    let rules = cluster.list_any(&[resource::<OvnSnatRule>(), resource::<OvnFip>()], &[])?;
-    let snats = of_kind::<OvnSnatRule>(&rules).into_iter().map(OvnNat::from);
-    let rules = snats.chain(of_kind::<OvnFip>(&rules).into_iter().map(OvnNat::from));
+    let snats = cluster.list_all::<OvnSnatRule>()?.into_iter().map(OvnNat::from);
+    let rules = snats.chain(cluster.list_all::<OvnFip>()?.into_iter().map(OvnNat::from));
     let matching = rules.filter(|rule| rule.vpc == vpc).filter_map(|rule| {
         let eip = rule.eip(source).filter(|eip| prefix(external, *eip).is_some())?;
         let length = rule.inside.iter().find_map(|inside| prefix(inside, source))?;
