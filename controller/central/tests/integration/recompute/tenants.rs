@@ -172,7 +172,7 @@ impl Tenant {
             "--if-exists lrp-del v#-wan",
             "--may-exist lsp-add links twin# -- set Logical_Switch_Port twin# type=router options:router-port=v#-wan",
             "--if-exists lsp-del twin#",
-            "--may-exist static-mac-binding-add v#-wan 192.0.2.1 02:00:00:00:0a:00",
+            &format!("{} -- --may-exist static-mac-binding-add v#-wan 192.0.2.1 02:00:00:00:0a:00", self.uplink()),
             "--if-exists set Logical_Router_Port v#-wan options:gateway_mtu=1400",
         ];
         (*commands.choose(random).unwrap()).to_owned()
