@@ -60,12 +60,14 @@ impl Cluster {
 
     /// All objects of those of Weir's kinds that the cluster has, in the order of the kinds.
     pub(crate) fn list_custom(&self, kinds: &[&KindInfo]) -> Result<Vec<Object>> {
-        let (many, few): (Vec<&KindInfo>, Vec<_>) = kinds.iter().partition(|kind| NUMEROUS.contains(&kind.kind));
+        let (many, few): (Vec<&KindInfo>, Vec<_>) =
+            kinds.iter().partition(|kind| NUMEROUS.contains(&kind.kind));
         let few = Vec::from_iter(few.iter().map(|kind| format!("{}.{}", kind.plural, crds::GROUP)));
-        let list = |kind: &KindInfo| match self.list_path(&format!("/apis/{}/{}", crds::API_VERSION, kind.plural)) {
-            Err(error) if error.to_string().contains("(NotFound)") => Ok(Vec::new()),
-            objects => objects,
-        };
+        let list =
+            |kind: &KindInfo| match self.list_path(&format!("/apis/{}/{}", crds::API_VERSION, kind.plural)) {
+                Err(error) if error.to_string().contains("(NotFound)") => Ok(Vec::new()),
+                objects => objects,
+            };
 
         let mut objects = std::thread::scope(|scope| {
             let threads = Vec::from_iter(many.iter().map(|kind| scope.spawn(|| list(kind))));

@@ -61,12 +61,7 @@ impl Snapshot {
         } else {
             cluster.list(&["--field-selector=type=Warning,involvedObject.kind=Pod", ALL])?
         };
-        Ok(Self {
-            objects: cluster.list_custom(&kinds)?,
-            nodes: cluster.list_all()?,
-            pending_pods,
-            warnings,
-        })
+        Ok(Self { objects: cluster.list_custom(&kinds)?, nodes: cluster.list_all()?, pending_pods, warnings })
     }
 
     /// Nodes and objects with a failed condition, and pods that wait for their network. Causes come first.

@@ -87,8 +87,7 @@ fn is_forwarded(
     let matches = |name: &Option<String>, number: Option<i32>| {
         number == Some(port.into()) && name.as_deref().unwrap_or("TCP").eq_ignore_ascii_case(protocol)
     };
-    for spec in cluster.list_all::<Service>()?.into_iter().filter_map(|service| service.spec)
-    {
+    for spec in cluster.list_all::<Service>()?.into_iter().filter_map(|service| service.spec) {
         let external = spec.external_ips.iter().flatten().any(|ip| ip.parse() == Ok(packet.to));
         let mut ports = spec.ports.iter().flatten();
         if ports.any(|it| {

@@ -86,7 +86,8 @@ impl Chassis {
 
     /// The resident KiB of ovn-controller and ovs-vswitchd.
     pub(crate) fn kib(&self) -> Result<f64> {
-        let kib = procfs::status(self.controller.pid(), "VmRSS")? + procfs::status(self.switch.pid(), "VmRSS")?;
+        let kib =
+            procfs::status(self.controller.pid(), "VmRSS")? + procfs::status(self.switch.pid(), "VmRSS")?;
         Ok(kib as f64)
     }
 

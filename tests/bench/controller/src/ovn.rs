@@ -147,7 +147,12 @@ pub(crate) enum Northd {
     WithoutShortcuts,
 }
 
-fn start_northd(root: &Root, northbound: &Northbound, southbound: &Server, variant: Northd) -> Result<Running> {
+fn start_northd(
+    root: &Root,
+    northbound: &Northbound,
+    southbound: &Server,
+    variant: Northd,
+) -> Result<Running> {
     let folder = southbound.directory();
     let mut northd = root.command("usr/bin/ovn-northd", folder)?;
     northd.arg(format!("--ovnnb-db={}", northbound.address()));

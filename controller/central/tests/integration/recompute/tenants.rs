@@ -63,7 +63,10 @@ impl Tenant {
 
     /// The first tenant's router has static neighbors.
     fn router(self) -> String {
-        format!("--may-exist lr-add v# -- set Logical_Router v# options:dynamic_neigh_routers={}", self.0 != 0)
+        format!(
+            "--may-exist lr-add v# -- set Logical_Router v# options:dynamic_neigh_routers={}",
+            self.0 != 0
+        )
     }
 
     fn subnet(self) -> String {
@@ -134,7 +137,9 @@ impl Tenant {
     fn bind(self, random: &mut StdRng) -> String {
         let chassis = CHASSIS.choose(random).unwrap();
         let port = ["pod#", "cr-v#-wan"].choose(random).unwrap();
-        format!("{SOUTHBOUND}--id=@host get Chassis {chassis} -- --if-exists set Port_Binding {port} chassis=@host")
+        format!(
+            "{SOUTHBOUND}--id=@host get Chassis {chassis} -- --if-exists set Port_Binding {port} chassis=@host"
+        )
     }
 
     fn edit(self, random: &mut StdRng) -> String {
@@ -172,7 +177,10 @@ impl Tenant {
             "--if-exists lrp-del v#-wan",
             "--may-exist lsp-add links twin# -- set Logical_Switch_Port twin# type=router options:router-port=v#-wan",
             "--if-exists lsp-del twin#",
-            &format!("{} -- --may-exist static-mac-binding-add v#-wan 192.0.2.1 02:00:00:00:0a:00", self.uplink()),
+            &format!(
+                "{} -- --may-exist static-mac-binding-add v#-wan 192.0.2.1 02:00:00:00:0a:00",
+                self.uplink()
+            ),
             "--if-exists set Logical_Router_Port v#-wan options:gateway_mtu=1400",
         ];
         (*commands.choose(random).unwrap()).to_owned()

@@ -99,7 +99,8 @@ impl World {
         // Do not delay what blocks a deletion, or who holds a new gateway address.
         let at_once =
             self.terminating_subnets.iter().chain(&self.pools.terminating_subnets).chain(&reconfigured);
-        let is_behind = |subnet: &&Arc<str>| self.usage.stale.contains(*subnet) || self.usage.budget.waits(subnet);
+        let is_behind =
+            |subnet: &&Arc<str>| self.usage.stale.contains(*subnet) || self.usage.budget.waits(subnet);
         let mut now = BTreeSet::from_iter(at_once.filter(is_behind).cloned());
         if self.usage.due(now_ms) <= now_ms {
             self.usage.updated_at_ms = Some(now_ms);

@@ -47,8 +47,12 @@ impl Budget {
 
     /// A subnet that is already waiting keeps its place.
     pub(super) fn queue(&mut self, subnet: Arc<str>, usage: &Usage, now_ms: u64) {
-        let ranges =
-            [&usage.v4_available_range, &usage.v4_using_range, &usage.v6_available_range, &usage.v6_using_range];
+        let ranges = [
+            &usage.v4_available_range,
+            &usage.v4_using_range,
+            &usage.v6_available_range,
+            &usage.v6_using_range,
+        ];
         let bytes = OBJECT_BYTES + ranges.into_iter().map(String::len).sum::<usize>();
 
         self.waiting.entry(subnet).or_insert(Waiting { since_ms: now_ms, bytes }).bytes = bytes;

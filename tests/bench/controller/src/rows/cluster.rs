@@ -130,7 +130,13 @@ async fn grow(rig: &mut Rig) -> Result<Addresses> {
     Ok(addresses)
 }
 
-async fn measure(rig: &Rig, contender: &Contender, addresses: &Addresses, first_pod: usize, figures: &mut Figures) -> Result<()> {
+async fn measure(
+    rig: &Rig,
+    contender: &Contender,
+    addresses: &Addresses,
+    first_pod: usize,
+    figures: &mut Figures,
+) -> Result<()> {
     let chassis = Chassis::start_of(rig, contender)?;
     let local = Vec::from_iter((0..PODS).filter(|number| node_of(*number) == 0).map(|it| Pod::new(it, APPS)));
     chassis.bind(local.iter().copied())?;

@@ -257,8 +257,11 @@ pub(super) fn run(contenders: &[Contender], class: Class, count: usize, figures:
             contender.take_over(rig).await?;
             let chassis = Chassis::start_of(rig, contender)?;
             let server = chassis.plug(rig, own.server()).await?;
-            let witness =
-                Witness { client: chassis.plug(rig, own.client()).await?, listener: listen(&server, PORT)?, server };
+            let witness = Witness {
+                client: chassis.plug(rig, own.client()).await?,
+                listener: listen(&server, PORT)?,
+                server,
+            };
             Components::of(rig, &chassis)?.rest().await?;
 
             stage.time_northd(rig).await?;

@@ -117,7 +117,8 @@ pub fn run(command: Vec<String>, options: &Options) -> Result<()> {
     let program = |command| Program { command, null: false };
     let flags = command[1..].to_vec();
 
-    let mut contenders = vec![Contender { program: program(command), ovn: Root::from_env()?, is_baseline: false }];
+    let mut contenders =
+        vec![Contender { program: program(command), ovn: Root::from_env()?, is_baseline: false }];
     if let Some((path, ovn)) = baseline.as_ref().zip(baseline_ovn.as_ref()) {
         let program = program([vec![path.clone()], flags].concat());
         contenders.push(Contender { program, ovn: Root::at(ovn), is_baseline: true });

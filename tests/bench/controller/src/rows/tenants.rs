@@ -58,7 +58,9 @@ pub(super) async fn idle_northd(rig: &Rig) -> Result<f64> {
 pub(super) async fn add_external_network(rig: &Rig, gateways: Range<usize>) -> Result<()> {
     let label = json!({ "metadata": { "labels": { crds::keys::EXTERNAL_GW_LABEL: "true" } } });
     for node in gateways {
-        rig.api.write("PATCH", &format!("/api/v1/nodes/{}", objects::node_name(node)), label.to_string()).await?;
+        rig.api
+            .write("PATCH", &format!("/api/v1/nodes/{}", objects::node_name(node)), label.to_string())
+            .await?;
     }
 
     let objects = vec![
