@@ -31,7 +31,7 @@ ovn:
   # Raft election timer in milliseconds.
   electionTimer: 3000
   northdThreads: 1
-  # Let the image's ovn-northd skip the address sets, port groups and ACLs that a change does not affect.
+  # Let the image's ovn-northd skip the rows that a change does not affect, and add tenants without a recompute.
   northdShortcuts: true
   # Namespaces whose pods may connect to the databases, such as OpenStack's. Those pods control the whole network.
   clientNamespaces: []

@@ -50,7 +50,7 @@ struct Index {
 
 impl Reconciler for Index {
     const TASK: &'static str = "attach control plane meters";
-    /// Subnets often come in bulk, and each transaction costs northd a full recompute.
+    /// Subnets often come in bulk, and each transaction costs a stock northd a full recompute.
     const DEBOUNCE: Duration = Duration::from_millis(20);
 
     fn replaced(&mut self, replica: &Replica) {

@@ -6,7 +6,7 @@ use crate::reconcile::desired::{Desired, Touched};
 
 /// Compiling a change, even one that is refused.
 const CHANGE: u64 = 10;
-/// A TenantNetwork's rows come later, from its generated objects. They make northd recompute everything.
+/// A TenantNetwork's rows come later, from its generated objects. They make a stock northd recompute everything.
 const NETWORK: u64 = 5000;
 /// A row whose creation or deletion makes northd recompute all flows.
 const RECOMPUTING_ROW: u64 = 500;

@@ -1,8 +1,8 @@
 //! When new switches and routers are written. Those beyond OVN's limit are not.
 //!
 //! They gather, so that a tenant's Vpc, Subnet and first pod reach northd in one pass.
-//! Each such pass recomputes everything, and takes over half a millisecond for each existing switch and router. The
-//! wait is a tenth of that. Only the groups that need the new rows wait.
+//! In a stock northd, such a pass recomputes everything, and takes over half a millisecond for each existing switch and
+//! router. The wait is a tenth of that. Only the groups that need the new rows wait.
 
 use std::collections::BTreeSet;
 
