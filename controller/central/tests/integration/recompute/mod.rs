@@ -98,6 +98,8 @@ fn a_recompute_changes_no_southbound_row() {
                 ovn.apply(&pass);
                 history.push(pass);
             }
+            ovn.apply(&[tenants::delete_twins()]);
+
             let differences = ovn.differences();
             assert!(differences.is_empty(), "seed {seed}: {}\nafter {history:#?}", differences.join("\n"));
         }

@@ -17,6 +17,11 @@ pub(super) const SHARED: &str = "ls-add wan -- lsp-add wan physical -- lsp-set-t
     -- meter-add meter1 drop 20 pktps -- copp-add copp0 arp meter0 -- copp-add copp0 reject meter0 \
     -- copp-add copp1 icmp4-error meter1 -- copp-add copp1 reject meter1";
 
+/// If two switch ports name one router port, each recompute picks either as its peer. This transaction ends such ties.
+pub(super) fn delete_twins() -> String {
+    Vec::from_iter((0..TENANTS).map(|tenant| format!("--if-exists lsp-del twin{tenant}"))).join(" -- ")
+}
+
 #[derive(Clone, Copy)]
 pub(super) struct Tenant(pub u8);
 
