@@ -156,7 +156,8 @@ fn a_tenant_comes_and_goes_without_a_recompute_only_with_shortcuts(#[values(true
     let recomputes = || ["northd", "lflow"].map(|node| ovn.counter(&format!("{node} recompute")));
 
     let tenants = [0, 1, 3].map(Tenant);
-    for change in tenants.map(Tenant::create).into_iter().chain(tenants.map(Tenant::delete)) {
+    let limit = "set Logical_Router v1 options:ct-zone-limit=100".to_owned();
+    for change in tenants.map(Tenant::create).into_iter().chain([limit]).chain(tenants.map(Tenant::delete)) {
         let before = recomputes();
         ovn.apply(&[&change]);
         assert_eq!(recomputes() == before, shortcuts && is_patched(), "{change}");

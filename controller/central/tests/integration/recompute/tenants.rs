@@ -153,7 +153,7 @@ impl Tenant {
         let host = random.random_range(2..5);
         let priority = random.random_range(98..102);
 
-        let edit = match random.random_range(0..17) {
+        let edit = match random.random_range(0..19) {
             0 => format!("ls-copp-add copp{copp} n#"),
             1 => format!("lr-copp-add copp{copp} v#"),
             2 => "clear Logical_Switch n# copp -- clear Logical_Router v# copp".to_owned(),
@@ -170,6 +170,8 @@ impl Tenant {
             13 => format!("--if-exists set Logical_Switch_Port pod# enabled={}", copp == 0),
             14 => "--if-exists set Logical_Switch_Port wan-v# options:nat-addresses=router".to_owned(),
             15 => format!("set Logical_Switch_Port physical options:weir-gateways={host}"),
+            16 => format!("set Logical_Router v# options:ct-zone-limit={priority}"),
+            17 => "remove Logical_Router v# options ct-zone-limit".to_owned(),
             _ => format!("set Load_Balancer lb{balancer} options:reject=true vips:\"10.96.0.9:80\"=\"\""),
         };
         format!("{} -- --may-exist ls-add n# -- {edit}", self.router())
