@@ -104,7 +104,7 @@ impl Tenant {
             "{} -- {} -- lrp-set-gateway-chassis v#-wan first 100 -- lrp-set-gateway-chassis v#-wan second 99 \
              -- --may-exist lr-nat-add v# snat 192.0.2.1# 10.1.#.0/24 \
              -- --may-exist lr-route-add v# 0.0.0.0/0 192.0.2.1 \
-             -- --may-exist acl-add wan to-lport 3200# ip4.dst==10.1.#.0/24 drop",
+             -- --may-exist --name=guard# acl-add wan to-lport 3200# ip4.dst==10.1.#.0/24 drop",
             self.router(),
             connect("v#", "wan", 6, "192.0.2.1#/24"),
         )
@@ -152,8 +152,9 @@ impl Tenant {
         let copp = random.random_range(0..2);
         let host = random.random_range(2..5);
         let priority = random.random_range(98..102);
+        let action = ["allow", "allow-related", "allow-stateless", "drop", "pass"].choose(random).unwrap();
 
-        let edit = match random.random_range(0..19) {
+        let edit = match random.random_range(0..24) {
             0 => format!("ls-copp-add copp{copp} n#"),
             1 => format!("lr-copp-add copp{copp} v#"),
             2 => "clear Logical_Switch n# copp -- clear Logical_Router v# copp".to_owned(),
@@ -172,6 +173,9 @@ impl Tenant {
             15 => format!("set Logical_Switch_Port physical options:weir-gateways={host}"),
             16 => format!("set Logical_Router v# options:ct-zone-limit={priority}"),
             17 => "remove Logical_Router v# options ct-zone-limit".to_owned(),
+            18..21 => format!("--if-exists set ACL guard# action={action} log={}", host == 2),
+            21 => format!("--may-exist --tier=1 acl-add wan to-lport 100 udp {action}"),
+            22 => "acl-del wan to-lport 100 udp".to_owned(),
             _ => format!("set Load_Balancer lb{balancer} options:reject=true vips:\"10.96.0.9:80\"=\"\""),
         };
         format!("{} -- --may-exist ls-add n# -- {edit}", self.router())
