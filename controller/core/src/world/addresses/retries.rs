@@ -58,8 +58,8 @@ mod tests {
         assert_eq!(retries.wake_at(), None);
         retries.want();
         assert_eq!(retries.take(Some(101), ports.iter()).unwrap(), ["7".into()]);
-        assert!(retries.take(Some(109), ports.iter()).is_none());
-        assert_eq!(retries.wake_at(), Some(110));
-        assert_eq!(retries.take(Some(110), ports.iter()).unwrap().len(), 320);
+        assert!(retries.take(Some(179), ports.iter()).is_none());
+        assert_eq!(retries.wake_at(), Some(180));
+        assert_eq!(retries.take(Some(180), ports.iter()).unwrap().len(), 320);
     }
 }
