@@ -164,3 +164,23 @@ fn a_tenant_comes_and_goes_without_a_recompute_only_with_shortcuts(#[values(true
     }
     assert_eq!(ovn.differences(), [""; 0]);
 }
+
+#[test]
+fn the_flows_of_an_acl_follow_its_row_and_the_other_acls_of_its_switch() {
+    let ovn = Ovn::start(true);
+    ovn.apply(&[Network::default().create(&mut StdRng::seed_from_u64(0))]);
+    ovn.apply(&[Tenant(0).create(), Tenant(1).create()]);
+
+    let changes = [
+        "set ACL guard0 action=allow",
+        "set ACL guard1 action=allow-related",
+        "--tier=1 acl-add wan to-lport 100 udp pass",
+        "set ACL guard0 log=true",
+        "set ACL guard0 log=false",
+        "set ACL guard1 action=drop",
+    ];
+    for change in changes {
+        ovn.apply(&[change]);
+        assert_eq!(ovn.differences(), [""; 0], "{change}");
+    }
+}
