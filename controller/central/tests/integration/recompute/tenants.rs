@@ -104,7 +104,10 @@ impl Tenant {
             "{} -- {} -- lrp-set-gateway-chassis v#-wan first 100 -- lrp-set-gateway-chassis v#-wan second 99 \
              -- --may-exist lr-nat-add v# snat 192.0.2.1# 10.1.#.0/24 \
              -- --may-exist lr-route-add v# 0.0.0.0/0 192.0.2.1 \
-             -- --may-exist --name=guard# acl-add wan to-lport 3200# ip4.dst==10.1.#.0/24 drop",
+             -- acl-del wan to-lport 3200# ip4.dst==10.1.#.0/24 \
+             -- --id=@guard create ACL name=guard# direction=to-lport priority=3200# \
+                match=\"ip4.dst==10.1.#.0/24\" action=drop \
+             -- add Logical_Switch wan acls @guard",
             self.router(),
             connect("v#", "wan", 6, "192.0.2.1#/24"),
         )
