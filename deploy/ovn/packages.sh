@@ -4,7 +4,7 @@
 #
 # INPUT has one of these:
 # - Debian's packages. If source/ has their source package and openvswitch-source, that Open vSwitch is compiled, and
-#   ovn-northd and ovn-controller are corrected.
+#   ovn-northd, ovn-controller and ovn-trace are corrected.
 # - The source archives of OVN and of the OVS that it is compiled with.
 set -euo pipefail
 input=$1 output=$2
@@ -43,13 +43,20 @@ correct_packages() {
   generate_headers
   # The programs link these objects but do not run them, and optimizing them takes long.
   echo 'lib/ovn-ic-%.lo lib/ovn-br-%.lo: CFLAGS += -O0 -U_FORTIFY_SOURCE' |
-    make "$jobs" -f Makefile -f - northd/ovn-northd controller/ovn-controller
+    make "$jobs" -f Makefile -f - northd/ovn-northd controller/ovn-controller utilities/ovn-trace
 
   replace_program ovn-central northd/ovn-northd
   record_patches
   repack
 
   replace_program ovn-host controller/ovn-controller
+  repack
+
+  # The other packages depend on Debian's exact version of this one.
+  local version
+  version=$(dpkg-deb --field "$output"/ovn-common_*.deb Version)
+  replace_program ovn-common utilities/ovn-trace
+  sed -i "/^Version:/ a Provides: ovn-common (= $version)" /package/DEBIAN/control
   repack
 }
 

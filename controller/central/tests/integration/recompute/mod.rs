@@ -19,6 +19,8 @@ const HOST: u8 = 1;
 /// Marks a command of `ovn-sbctl`.
 const SOUTHBOUND: &str = "southbound ";
 const COMPARISONS: usize = 6;
+/// The most datapaths that share a logical flow in the patched northd.
+const SHARD: usize = 512;
 
 struct Ovn {
     cluster: Cluster,
@@ -61,6 +63,13 @@ impl Ovn {
         kill(self.northd, None).unwrap();
     }
 
+    /// Adds so many switches and routers that the next ones lie on both sides of a shard's end.
+    fn nearly_fill_a_shard(&self) {
+        let switches = (0..SHARD - 6).map(|number| format!("-- ls-add spare-switch{number} "));
+        let routers = (0..SHARD - 2).map(|number| format!("-- lr-add spare-router{number} "));
+        self.apply(&[String::from_iter(switches.chain(routers))]);
+    }
+
     fn differences(&self) -> Vec<String> {
         let report = text(self.cluster.central(HOST).arg("verify").output().unwrap()).unwrap();
         let report: Value = serde_json::from_str(&report).unwrap();
@@ -88,6 +97,10 @@ fn a_recompute_changes_no_southbound_row() {
     for seed in first..first + number("WEIR_NORTHD_SEEDS", 2) {
         let mut random = StdRng::seed_from_u64(seed);
         let ovn = Ovn::start(true);
+        if seed % 10 == 9 {
+            ovn.nearly_fill_a_shard();
+        }
+
         let mut network = Network::default();
         let mut history = vec![vec![network.create(&mut random)]];
         ovn.apply(&history[0]);
@@ -163,6 +176,21 @@ fn a_tenant_comes_and_goes_without_a_recompute_only_with_shortcuts(#[values(true
         assert_eq!(recomputes() == before, shortcuts && is_patched(), "{change}");
     }
     assert_eq!(ovn.differences(), [""; 0]);
+}
+
+#[test]
+fn a_datapath_group_stays_small_while_tenants_come_and_go() {
+    let ovn = Ovn::start(true);
+    ovn.nearly_fill_a_shard();
+    ovn.apply(&[Network::default().create(&mut StdRng::seed_from_u64(0))]);
+    for change in [Tenant(0).create(), Tenant(1).create(), Tenant(0).delete(), Tenant(3).create()] {
+        ovn.apply(&[change]);
+    }
+    assert_eq!(ovn.differences(), [""; 0]);
+
+    let groups = ovn.run("ovn-sbctl", "--bare --columns=datapaths list Logical_DP_Group");
+    let largest = groups.lines().map(|members| members.split_whitespace().count()).max().unwrap();
+    assert_eq!(largest <= SHARD, is_patched(), "{largest}");
 }
 
 #[test]
