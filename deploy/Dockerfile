@@ -135,7 +135,7 @@ RUN set -eu; \
     ln -s weir /kube-ovn/kubectl-ko
 
 WORKDIR /kube-ovn
-ENV WEIR_NORTHD_ALLOCATOR=libjemalloc.so.2
+ENV WEIR_OVN_ALLOCATOR=libjemalloc.so.2
 # See ovn/patches/wait-for-clients.patch.
 ENV OVN_NORTHD_WAIT_FOR_CLIENTS=true
 

@@ -8,8 +8,8 @@ use ovsdb::unixctl::Daemon;
 use tokio::process::{Child, Command};
 use tracing::warn;
 
-/// The image sets this variable to jemalloc, with which northd recomputes faster.
-const NORTHD_ALLOCATOR: &str = "WEIR_NORTHD_ALLOCATOR";
+/// The image sets this variable to jemalloc. glibc's allocator slows northd and the databases down as their heaps grow.
+const ALLOCATOR: &str = "WEIR_OVN_ALLOCATOR";
 
 /// How often the loops check their daemon.
 pub(crate) const TICK: Duration = Duration::from_millis(500);
@@ -42,8 +42,8 @@ impl Process {
         self.pause = if again { longer } else { Duration::ZERO };
         self.started = Some(Instant::now());
         let mut command = Command::new(program);
-        if program == "ovn-northd"
-            && let Some(library) = std::env::var_os(NORTHD_ALLOCATOR)
+        if matches!(program, "ovn-northd" | "ovsdb-server")
+            && let Some(library) = std::env::var_os(ALLOCATOR)
         {
             command.env("LD_PRELOAD", library);
         }

@@ -36,6 +36,8 @@ pub struct Place {
     pub namespace: Option<String>,
     /// Further arguments for ovsdb-server, as `--remote=pssl:…`.
     pub arguments: Vec<String>,
+    /// A library that it loads first, such as an allocator.
+    pub preload: Option<String>,
 }
 
 impl Place {
@@ -211,6 +213,7 @@ impl Server {
             let host = if host.is_ipv6() { format!("[{host}]") } else { host.to_string() };
             command.arg(format!("--remote=ptcp:{port}:{host}"));
         }
+        command.envs(self.place.preload.iter().map(|library| ("LD_PRELOAD", library)));
         command.args(&self.place.arguments).arg(self.file("db")).stdout(log).stderr(stderr);
         let child = self.child.insert(command.spawn().map_err(io("ovsdb-server"))?);
         let sockets = [self.directory.join("db.sock"), self.directory.join("server.ctl")];

@@ -16,6 +16,9 @@ use tokio::net::{TcpListener, TcpStream, UnixStream};
 use crate::objects;
 use crate::process::Running;
 
+/// As in the image.
+const ALLOCATOR: &str = "libjemalloc.so.2";
+
 enum Northbound {
     Standalone(Server),
     Raft(Cluster),
@@ -47,12 +50,16 @@ impl Ovn {
     /// Starts OVN with a chassis for each node. With `raft`, the northbound database has three members.
     pub(crate) async fn start(raft: bool) -> Result<Self> {
         let root = Root::from_env()?;
+        let start = |schema: &str, place: Place| {
+            let place = Place { preload: Some(ALLOCATOR.into()), ..place };
+            Server::start_at(&root.file(&format!("usr/share/ovn/{schema}.ovsschema"))?, place)
+        };
         let northbound = if raft {
             Northbound::Raft(Cluster::northbound(3)?)
         } else {
-            Northbound::Standalone(Server::northbound()?)
+            Northbound::Standalone(start("ovn-nb", Place::default())?)
         };
-        let southbound = Server::start_at(&root.file("usr/share/ovn/ovn-sb.ovsschema")?, Place::loopback()?)?;
+        let southbound = start("ovn-sb", Place::loopback()?)?;
         let northd = start_northd(&root, &northbound, &southbound, Northd::Default)?;
 
         add_chassis(&southbound, 0..objects::NODES)?;
@@ -141,7 +148,7 @@ impl Ovn {
 /// How northd runs.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Northd {
-    /// As in the image, with jemalloc.
+    /// As in the image.
     Default,
     /// As with the chart value `ovn.northdShortcuts=false`.
     WithoutShortcuts,
@@ -159,7 +166,7 @@ fn start_northd(
     northd.arg(format!("--ovnsb-db=unix:{}", southbound.socket().display()));
     northd.env("OVN_NORTHD_SHORTCUTS", (variant == Northd::Default).to_string());
     northd.env("OVN_NORTHD_WAIT_FOR_CLIENTS", "true");
-    northd.env("LD_PRELOAD", "libjemalloc.so.2");
+    northd.env("LD_PRELOAD", ALLOCATOR);
     Running::start(&mut northd, &folder.join("northd.log"))
 }
 
