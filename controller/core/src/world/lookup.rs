@@ -180,7 +180,7 @@ impl World {
     }
     /// See [`crate::compile::view::View::router_gateways`].
     pub(crate) fn router_gateways(&self, subnet: &str) -> Option<Arc<str>> {
-        self.sessions.serving(|port| self.eips.views.get(port).is_some_and(|eip| *eip.subnet == *subnet))
+        self.active_gateways.digest(subnet)
     }
     /// See [`crate::compile::view::View::kept`].
     pub(crate) fn kept(&self, port: &str) -> Option<Arc<RetainedView>> {

@@ -29,7 +29,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use self::addresses::{allocations, eips, pools, port_vips, usage, vips};
-use self::nodes::{bfd_failover, index, selectors};
+use self::nodes::{active_gateways, bfd_failover, index, selectors};
 use self::subnets::{acceptance, bindings, providers, vlans};
 use self::tenants::routing_domains;
 use self::workloads::{attachments, kubevirt, retain};
@@ -74,6 +74,7 @@ pub(crate) struct World {
     eips: eips::Eips,
     vlans: vlans::Vlans,
     sessions: bfd_failover::BfdSessions,
+    active_gateways: active_gateways::ActiveGateways,
     /// Subnets that Vpcs and OvnEips name as external networks, and how often.
     externals: ByName<usize>,
     retention: retain::Retention,
@@ -124,6 +125,7 @@ impl World {
             eips: eips::Eips::default(),
             vlans: vlans::Vlans::default(),
             sessions: bfd_failover::BfdSessions::default(),
+            active_gateways: active_gateways::ActiveGateways::default(),
             externals: BTreeMap::new(),
             retention: retain::Retention::default(),
             attachments: attachments::Attachments::default(),

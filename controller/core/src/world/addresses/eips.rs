@@ -15,7 +15,7 @@ use crate::model::links::{self, Link, OVN_EIP_USERS};
 use crate::model::projected::{Allocation, EXTERNAL_TAKES, EipType, EipView, VpcView};
 use crate::model::watched::{Object, OvnEip};
 use crate::world::subnets::defaults;
-use crate::world::{ByName, ReadKey, Views, World};
+use crate::world::{ByName, Views, World};
 
 /// All OvnEips.
 #[derive(Default)]
@@ -219,8 +219,7 @@ impl World {
             self.eips.nodes.entry(subnet).or_default().insert(name.clone());
         }
         self.eips.views.set(name, view.map(Arc::new));
-        let networks = [old.as_ref(), self.eips.views.get(name)].into_iter().flatten();
-        self.changed.extend(networks.map(|view| ReadKey::RouterGateways(view.subnet.clone())));
+        self.project_active_gateway(name);
         if let Some(old) = old.as_deref().and_then(node) {
             self.peers_of(&old);
         }

@@ -18,8 +18,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use sha2::{Digest, Sha256};
-
 use crate::model::projected::{Allocation, FailoverState};
 use crate::world::{ByName, ReadKey, World};
 
@@ -279,19 +277,12 @@ impl BfdSessions {
         placed.into_iter().map(|(_, chassis)| chassis.clone()).collect()
     }
 
-    /// A digest of the active gateways of the ports that are `in_network`.
-    pub(in crate::world) fn serving(&self, in_network: impl Fn(&str) -> bool) -> Option<Arc<str>> {
-        let mut digest = Sha256::new();
-        let mut some = false;
-        for (port, gateways) in self.gateways.iter().filter(|(port, _)| in_network(port)) {
-            let first = gateways.iter().max_by(|(a, one), (b, other)| one.cmp(other).then_with(|| b.cmp(a)));
-            let Some((chassis, _)) = first else { continue };
-            some = true;
-            digest.update(format!("{port} {chassis}\n"));
-        }
-        some.then(|| {
-            digest.finalize().iter().take(8).map(|byte| format!("{byte:02x}")).collect::<String>().into()
-        })
+    /// The chassis with the highest priority in a port's rows.
+    pub(super) fn active(&self, port: &str) -> Option<&Arc<str>> {
+        let gateways = self.gateways.get(port)?.iter();
+        gateways
+            .max_by(|(a, one), (b, other)| one.cmp(other).then_with(|| b.cmp(a)))
+            .map(|(chassis, _)| chassis)
     }
 
     /// When a port may go back.
@@ -351,9 +342,9 @@ impl World {
             sessions.rows.insert(key.into(), (port.clone(), chassis.clone()));
             sessions.gateways.entry(port).or_default().insert(chassis, priority);
         }
-        let networks =
-            ports.iter().flatten().filter_map(|port| Some(self.eips.views.get(port)?.subnet.clone()));
-        self.changed.extend(networks.map(ReadKey::RouterGateways));
+        for port in ports.iter().flatten() {
+            self.project_active_gateway(port);
+        }
         // Evaluate only after all rows of the update are recorded.
         self.sessions.stale.extend(ports.into_iter().flatten());
     }
