@@ -4,7 +4,7 @@
 case "$*" in
 *" exec "*) printf 'EXEC:'; printf ' [%s]' "$@"; echo; exit 7 ;;
 *" apply "*) cat >&2; exit 1 ;;
-*"get --output=json namespaces"*) printf '{"items": []}' ;;
+*"get --raw /api/v1/namespaces"*) printf '{"items": []}' ;;
 *"get lease"*) printf 'kube-ovn-controller-b_0f1e' ;;
 *"--selector app=kube-ovn-controller"*) printf 'kube-ovn-controller-a kube-ovn-controller-b' ;;
 *ovn-nb-leader=true*) printf 'ovn-central-x' ;;

@@ -53,6 +53,14 @@ impl Cluster {
         Ok(self.list_path(&K::url_path(&(), None))?.iter().map(Object::decode).collect())
     }
 
+    /// Those of them that a `labelSelector` or `fieldSelector` matches.
+    pub(crate) fn select_all<K: Typed>(&self, parameter: &str, selector: &str) -> Result<Vec<K>> {
+        let query =
+            url::form_urlencoded::Serializer::new(String::new()).append_pair(parameter, selector).finish();
+        let objects = self.list_path(&format!("{}?{query}", K::url_path(&(), None)))?;
+        Ok(objects.iter().map(Object::decode).collect())
+    }
+
     /// kubectl passes the answer on as it is. That takes a tenth of the time in which it would print the objects itself.
     fn list_path(&self, path: &str) -> Result<Vec<Object>> {
         items(&self.pipe(&["get", "--raw", path], b"")?)

@@ -15,18 +15,32 @@ pub(crate) struct ServiceLink {
     pub(crate) ports: Vec<ExportedPort>,
 }
 
-impl Cluster {
-    pub(crate) fn service_links(&self) -> Result<Vec<ServiceLink>> {
-        let link = |Vip { metadata, status, .. }| {
-            Some(ServiceLink {
-                vpc: metadata.name().strip_prefix(VIP_PREFIX)?.into(),
-                node: metadata.annotation(keys::SERVICE_LINK_NODE)?.into(),
-                addresses: [status.v4_ip, status.v6_ip].into_iter().filter(|ip| !ip.is_empty()).collect(),
-                ports: serde_json::from_str(metadata.annotation(keys::SERVICE_LINK_PORTS)?).ok()?,
-            })
-        };
-        Ok(self.list(&["--selector", keys::SERVICE_LINK_LABEL])?.into_iter().filter_map(link).collect())
+impl ServiceLink {
+    fn of(Vip { metadata, status, .. }: Vip) -> Option<Self> {
+        Some(Self {
+            vpc: metadata.name().strip_prefix(VIP_PREFIX)?.into(),
+            node: metadata.annotation(keys::SERVICE_LINK_NODE)?.into(),
+            addresses: [status.v4_ip, status.v6_ip].into_iter().filter(|ip| !ip.is_empty()).collect(),
+            ports: serde_json::from_str(metadata.annotation(keys::SERVICE_LINK_PORTS)?).ok()?,
+        })
     }
+}
+
+impl Cluster {
+    pub(crate) fn service_link(&self, vpc: &str) -> Result<Option<ServiceLink>> {
+        if vpc.is_empty() {
+            return Ok(None);
+        }
+        Ok(self.find("", &format!("{VIP_PREFIX}{vpc}"))?.filter(is_link).and_then(ServiceLink::of))
+    }
+
+    pub(crate) fn service_links(&self) -> Result<Vec<ServiceLink>> {
+        Ok(self.list_all()?.into_iter().filter(is_link).filter_map(ServiceLink::of).collect())
+    }
+}
+
+fn is_link(vip: &Vip) -> bool {
+    vip.metadata.label(keys::SERVICE_LINK_LABEL).is_some()
 }
 
 /// The ranges that links use unless their Subnet has others.

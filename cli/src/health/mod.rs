@@ -53,13 +53,12 @@ pub(crate) struct Snapshot {
 
 impl Snapshot {
     pub(crate) fn load(cluster: &Cluster) -> Result<Self> {
-        const ALL: &str = "--all-namespaces";
         let kinds = Vec::from_iter(crds::KINDS.iter().filter(|kind| kind.has_conditions));
-        let pending_pods = cluster.list(&["--field-selector=status.phase=Pending", ALL])?;
+        let pending_pods = cluster.select_all("fieldSelector", "status.phase=Pending")?;
         let warnings = if pending_pods.is_empty() {
             Vec::new()
         } else {
-            cluster.list(&["--field-selector=type=Warning,involvedObject.kind=Pod", ALL])?
+            cluster.select_all("fieldSelector", "type=Warning,involvedObject.kind=Pod")?
         };
         Ok(Self { objects: cluster.list_custom(&kinds)?, nodes: cluster.list_all()?, pending_pods, warnings })
     }

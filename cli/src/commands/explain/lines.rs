@@ -65,7 +65,7 @@ pub(super) fn service_link(
         "Service" => metadata.annotation(keys::VPC).unwrap_or_default(),
         _ => return Ok(()),
     };
-    let Some(link) = cluster.service_links()?.into_iter().find(|link| link.vpc == vpc) else { return Ok(()) };
+    let Some(link) = cluster.service_link(vpc)? else { return Ok(()) };
     let Some(Object(vpc)) = cluster.find_any("vpcs.kubeovn.io", "", vpc)? else { return Ok(()) };
     let texts = |list: &Value| Vec::from_iter(items(list).filter_map(Value::as_str).map(String::from));
     let settings = &vpc["spec"]["serviceLink"];

@@ -52,9 +52,9 @@ pub(super) fn summarize(cluster: &Cluster, recipient: &Recipient, subject: &Subj
 
     // The events of a Namespace are in another one.
     let mut events = match (is_administrator, metadata.namespace()) {
-        (true, _) => cluster.warnings(&metadata, "--all-namespaces")?,
+        (true, "") => cluster.warnings(&metadata, "--all-namespaces")?,
         (false, "") => Vec::new(),
-        (false, namespace) => cluster.warnings(&metadata, &format!("--namespace={namespace}"))?,
+        (_, namespace) => cluster.warnings(&metadata, &format!("--namespace={namespace}"))?,
     };
     events.sort_by(|a, b| a.last_timestamp.cmp(&b.last_timestamp));
 

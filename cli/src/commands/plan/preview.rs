@@ -38,7 +38,7 @@ struct DryRun {
 }
 
 fn dry_run(cluster: &Cluster, objects: &[Value]) -> Result<DryRun> {
-    let namespaces = cluster.list::<Namespace>(&[])?;
+    let namespaces = cluster.list_all::<Namespace>()?;
     let declared =
         objects.iter().filter(|object| object["kind"] == "Namespace").map(|it| field(it, "/metadata/name"));
     let new: Vec<_> =

@@ -1,16 +1,15 @@
 //! Maps the logical flows of a trace to the Kubernetes objects that caused them.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use anyhow::Result;
-use crds::{Acl, Subnet, SubnetSpec};
+use crds::Acl;
 use serde_json::Value;
 
 use super::logical::{Step, backends, between};
+use super::owners::Owners;
 use super::packet::{Packet, Protocol};
 use super::{Hop, Verdict, egress_ip, routed, service_link, tenants};
-use crate::cluster::database::NORTHBOUND;
 use crate::cluster::{Cluster, MetaExt};
 
 /// northd adds this to an ACL's priority.
@@ -25,11 +24,7 @@ pub(super) struct Context<'a> {
     /// The Service whose ClusterIP or load balancer address the packet is sent to.
     service: Option<String>,
     is_load_balancer: bool,
-    subnets: BTreeMap<String, SubnetSpec>,
-    /// The TenantNetworks, by the names of their Subnets.
-    networks: BTreeMap<String, String>,
-    /// The kind and name of the NetworkPolicy or SecurityGroup behind each port group.
-    policies: BTreeMap<String, (&'static str, String)>,
+    owners: &'a Owners<'a>,
 }
 
 pub(super) struct Outcome<'a> {
@@ -45,36 +40,8 @@ pub(super) struct Outcome<'a> {
 }
 
 impl<'a> Context<'a> {
-    pub(super) fn load(
-        cluster: &'a Cluster,
-        packet: &'a Packet<'a>,
-        service: Option<String>,
-    ) -> Result<Self> {
-        let subnets = cluster.list_all::<Subnet>()?;
-        let network = |it: &Subnet| Some((it.metadata.name().to_owned(), it.metadata.generated_for()?.1));
-        let networks = subnets.iter().filter_map(network).collect();
-        let subnets = subnets.into_iter().map(|subnet| (subnet.metadata.name().to_owned(), subnet.spec));
-        let groups = ["--format=csv", "--data=bare", "--no-headings", "--columns=name,external_ids"];
-        let groups = NORTHBOUND.query(cluster, &[&groups[..], &["list", "Port_Group"]].concat())?;
-        // Groups of nodes have the key `np` too.
-        let policies = groups.lines().filter(|line| !line.contains("node=")).filter_map(|line| {
-            let (group, ids) = line.split_once(',')?;
-            let owner = ids.split(' ').find_map(|id| match id.split_once('=')? {
-                ("np", name) => Some(("NetworkPolicy", name.to_owned())),
-                ("sg", name) => Some(("SecurityGroup", name.to_owned())),
-                _ => None,
-            });
-            Some((group.to_owned(), owner.or_else(|| crds::names::admin_policy(group))?))
-        });
-        Ok(Self {
-            cluster,
-            packet,
-            service,
-            is_load_balancer: false,
-            subnets: subnets.collect(),
-            networks,
-            policies: policies.collect(),
-        })
+    pub(super) fn new(owners: &'a Owners<'a>, packet: &'a Packet<'a>, service: Option<String>) -> Self {
+        Self { cluster: owners.cluster, packet, service, is_load_balancer: false, owners }
     }
 
     /// Says whether the packet is sent to the Service's LoadBalancer address.
@@ -96,16 +63,7 @@ impl<'a> Context<'a> {
         for step in steps {
             if step.datapath != datapath && !step.datapath.starts_with(crds::service_link::SWITCH_PREFIX) {
                 datapath = &step.datapath;
-                outcome
-                    .hops
-                    .extend(self.networks.get(datapath).map(|name| Hop::new("TenantNetwork", name, "")));
-                let spec = self.subnets.get(datapath).map(|spec| spec.cidr_block.as_str());
-                let kind = if step.stage.starts_with("lr_") { "Vpc" } else { "Subnet" };
-                outcome.hops.push(Hop::new(
-                    kind,
-                    datapath,
-                    spec.filter(|_| kind == "Subnet").unwrap_or_default(),
-                ));
+                self.enter(step, &mut outcome)?;
             }
             outport = between(&step.actions, "outport = \"", "\"").unwrap_or(outport);
             let end = if step.stage == "lr_in_arp_resolve" && service_link::leads_to_link(datapath, outport) {
@@ -150,8 +108,8 @@ impl<'a> Context<'a> {
             let summary = format!("unknown: no neighbour has answered Vpc {vpc} for the next hop to {to}");
             return Ok((Verdict::Unknown, summary));
         }
-        let cidrs = self.subnets.get(subnet).map_or("", |spec| spec.cidr_block.as_str());
-        if let Some((eip, (kind, name))) = tenants::source_rule(self.cluster, vpc, cidrs, from)? {
+        let cidrs = self.owners.cidrs(subnet)?;
+        if let Some((eip, (kind, name))) = tenants::source_rule(self.cluster, vpc, &cidrs, from)? {
             outcome.hops.push(Hop::new(kind, &name, format!("translates {from}")));
             outcome.hops.push(Hop::new("Vpc", vpc, format!("SNAT to {eip}")));
         }
@@ -193,7 +151,7 @@ impl<'a> Context<'a> {
             return self.acl(step, outcome);
         }
         if let Some(port) = between(&step.actions, "/* output to \"", "\"") {
-            return Ok(self.output(step, port, outcome));
+            return self.output(step, port, outcome);
         }
         let backends = backends(&step.actions);
         // A backend of a Service with affinity is mapped to itself.
@@ -240,7 +198,8 @@ impl<'a> Context<'a> {
         let (direction, side) =
             if step.stage.starts_with("ls_in") { ("egress", "from-lport") } else { ("ingress", "to-lport") };
         let (subnet, received) = (step.datapath.as_str(), &outcome.received);
-        let spec = self.subnets.get(subnet);
+        let object = self.owners.subnet(subnet)?;
+        let spec = object.as_ref().map(|object| &object.spec);
 
         let group = between(matching, "port == @", " ").unwrap_or_default();
         // This group repeats the subnet's ACLs in parentheses.
@@ -262,12 +221,14 @@ impl<'a> Context<'a> {
             service: self.service.as_deref(),
             is_load_balancer: self.is_load_balancer,
         };
-        let by_class = by_class.explain(&self.subnets).filter(|_| action == "dropped" && group.is_empty());
-        let hop = if let Some(hop) = by_class {
+        let hop = if action == "dropped"
+            && group.is_empty()
+            && let Some(hop) = by_class.explain(self.owners)?
+        {
             hop
         } else if let Some((index, _)) = of_spec {
             Hop::new("Subnet", subnet, format!("spec.acls[{index}] matches {matching}"))
-        } else if let Some((kind, name)) = self.policies.get(group) {
+        } else if let Some((kind, name)) = self.owners.policy(group)? {
             let (name, rule, verb) = match (&**name, action) {
                 ("kubeovn_deny_all", "allowed") => return Ok(None),
                 ("kubeovn_deny_all", _) => {
@@ -300,10 +261,10 @@ impl<'a> Context<'a> {
                 service,
                 format!("loadBalancerSourceRanges does not include {}", received.from),
             )
-        } else if let Some(network) = self.network_on_port(subnet, matching) {
+        } else if let Some(network) = self.network_on_port(subnet, matching)? {
             Hop::new(
                 "TenantNetwork",
-                network,
+                &network,
                 "only translated addresses cross to or from the external network",
             )
         } else {
@@ -315,17 +276,31 @@ impl<'a> Context<'a> {
     }
 
     /// The TenantNetwork whose port on an external network an ACL names.
-    fn network_on_port(&self, external: &str, matching: &str) -> Option<&String> {
-        let vpc = between(matching, &format!("port == \"{external}-"), "\"")?;
-        self.networks.iter().find(|(subnet, _)| self.subnets[*subnet].vpc == vpc).map(|(_, network)| network)
+    fn network_on_port(&self, external: &str, matching: &str) -> Result<Option<String>> {
+        let vpc = between(matching, &format!("port == \"{external}-"), "\"");
+        Ok(vpc.map(|vpc| self.owners.network_of(vpc)).transpose()?.flatten())
     }
 
-    fn output(&self, step: &Step, port: &str, outcome: &mut Outcome<'_>) -> End {
+    /// Adds the hops of the switch or router in which a step is the first.
+    fn enter(&self, step: &Step, outcome: &mut Outcome<'_>) -> Result<()> {
+        let name = &step.datapath;
+        if step.stage.starts_with("lr_") {
+            outcome.hops.push(Hop::new("Vpc", name, ""));
+            return Ok(());
+        }
+
+        let network = self.owners.subnet(name)?.and_then(|subnet| Some(subnet.metadata.generated_for()?.1));
+        outcome.hops.extend(network.map(|network| Hop::new("TenantNetwork", &network, "")));
+        outcome.hops.push(Hop::new("Subnet", name, self.owners.cidrs(name)?));
+        Ok(())
+    }
+
+    fn output(&self, step: &Step, port: &str, outcome: &mut Outcome<'_>) -> Result<End> {
         let to = outcome.received.to;
-        let summary = match between(&step.actions, "type \"", "\"")? {
-            "patch" | "l3gateway" | "chassisredirect" => return None,
-            "localnet" => leaves(&step.datapath),
-            "remote" => {
+        let summary = match between(&step.actions, "type \"", "\"") {
+            None | Some("patch" | "l3gateway" | "chassisredirect") => return Ok(None),
+            Some("localnet") => leaves(&step.datapath),
+            Some("remote") => {
                 // A transit switch is no Subnet.
                 outcome.hops.pop();
                 let zone = port.strip_prefix(&format!("{}-", step.datapath)).unwrap_or(port);
@@ -333,14 +308,14 @@ impl<'a> Context<'a> {
             }
             _ => {
                 outcome.target = Some(port.to_owned());
-                let own = self.subnets.get(self.packet.subnet());
-                let join = self.subnets.get(&step.datapath).map_or("", |spec| spec.cidr_block.as_str());
+                let own = self.owners.subnet(self.packet.subnet())?;
+                let join = self.owners.cidrs(&step.datapath)?;
                 match port
                     .strip_prefix("node-")
                     .filter(|node| !node.contains('.') || step.datapath != self.packet.subnet())
                 {
                     None => format!("delivered to port {port}"),
-                    Some(node) if crds::net::parse_dual_cidrs(join).is_ok_and(|join| join.contains(&to)) => {
+                    Some(node) if crds::net::parse_dual_cidrs(&join).is_ok_and(|join| join.contains(&to)) => {
                         format!("delivered to Node {node} ({to})")
                     }
                     Some(node)
@@ -349,7 +324,7 @@ impl<'a> Context<'a> {
                         format!("leaves through Node {node} by EgressIP {}: {}", hop.name, hop.detail)
                     }
                     Some(node) => {
-                        let nat = if own.is_some_and(|spec| spec.nat_outgoing) {
+                        let nat = if own.is_some_and(|subnet| subnet.spec.nat_outgoing) {
                             "on"
                         } else {
                             "off, so the destination needs a route back"
@@ -360,7 +335,7 @@ impl<'a> Context<'a> {
                 }
             }
         };
-        Some((Verdict::Delivered, summary))
+        Ok(Some((Verdict::Delivered, summary)))
     }
 }
 

@@ -8,6 +8,7 @@ mod explain;
 mod host_firewall;
 mod logical;
 mod nodes;
+mod owners;
 mod packet;
 mod routed;
 mod service_link;
@@ -25,6 +26,7 @@ use crate::cluster::Cluster;
 use crate::util::output::{Format, paint};
 use endpoint::{Destination, Port};
 use explain::Outcome;
+use owners::Owners;
 use packet::{Packet, Protocol, Request};
 use service_link::Crossing;
 
@@ -115,7 +117,10 @@ fn in_ovn(
 
     hops.extend(destination.import());
 
-    let packet = Packet::new(cluster, source, destination.ip()?, protocol, request.mac)?;
+    let to = destination.ip()?;
+    let peer = destination.port.as_ref().filter(|_| !matches!(protocol, Protocol::Arp(_)));
+    let mac = request.mac.or_else(|| packet::neighbor_mac(source, peer?, to));
+    let packet = Packet::new(cluster, source, to, protocol, mac)?;
     let wanted = destination.port.as_ref().filter(|port| port.kind == "Pod");
     if packet.from == packet.to {
         let summary = format!("delivered to {} {} itself", source.kind, source.name);
@@ -131,7 +136,8 @@ fn in_ovn(
         return Ok(Report { verdict: Verdict::Unknown, summary, hops, ..Report::default() });
     }
     let mut ovn_trace = logical::run(cluster, &packet, "new")?;
-    let context = explain::Context::load(cluster, &packet, destination.service_name())?;
+    let owners = Owners::new(cluster);
+    let context = explain::Context::new(&owners, &packet, destination.service_name());
     let context = context.through_load_balancer(destination.is_load_balancer());
     let mut outcome = context.explain(&packet, &logical::parse(&ovn_trace))?;
     if outcome.verdict == Verdict::Delivered
@@ -154,7 +160,7 @@ fn in_ovn(
     {
         let rest = logical::run(cluster, &next, "new")?;
         hops.append(&mut outcome.hops);
-        outcome = explain::Context::load(cluster, &next, None)?.explain(&next, &logical::parse(&rest))?;
+        outcome = explain::Context::new(&owners, &next, None).explain(&next, &logical::parse(&rest))?;
         ovn_trace += &rest;
     }
     let Outcome { verdict, summary, hops: path, target, received, .. } = outcome;
@@ -163,7 +169,7 @@ fn in_ovn(
 
     let target = target.map(|port| Port::behind(cluster, &port, source)).transpose()?.flatten();
     if let Some(target) = &target {
-        arrive(cluster, &mut report, &received, target)?;
+        arrive(&owners, &mut report, &received, target)?;
     }
     let missed = |wanted: &&Port| target.as_ref().is_none_or(|target| target.logical != wanted.logical);
     if let Some(wanted) = wanted.filter(missed).filter(|_| !matches!(protocol, Protocol::Arp(_))) {
@@ -196,8 +202,8 @@ fn miss(report: &mut Report, source: &Port, wanted: &Port) {
 }
 
 /// Completes a report whose packet reaches a pod or a node, and follows a pod's reply.
-fn arrive(cluster: &Cluster, report: &mut Report, received: &Packet<'_>, target: &Port) -> Result<()> {
-    let source = received.source;
+fn arrive(owners: &Owners<'_>, report: &mut Report, received: &Packet<'_>, target: &Port) -> Result<()> {
+    let (cluster, source) = (owners.cluster, received.source);
     if target.node != source.node {
         report.hops.push(Hop::new("Node", &target.node, format!("reached from node {}", source.node)));
     }
@@ -216,7 +222,7 @@ fn arrive(cluster: &Cluster, report: &mut Report, received: &Packet<'_>, target:
         (report.verdict, report.summary) = (Verdict::Dropped, problem);
     } else if let Some(reply) = received.reply(cluster, target)? {
         let steps = logical::parse(&logical::run(cluster, &reply, "est,rpl")?);
-        let back = explain::Context::load(cluster, &reply, None)?.explain(&reply, &steps)?;
+        let back = explain::Context::new(owners, &reply, None).explain(&reply, &steps)?;
         if back.verdict == Verdict::Dropped {
             report.verdict = Verdict::Dropped;
             report.summary = format!("reaches Pod {}, but the reply is {}", target.name, back.summary);

@@ -121,7 +121,8 @@ impl<'a> Packet<'a> {
             Protocol::Icmp => (Protocol::Icmp, 0),
             Protocol::Transport(name, port) => (Protocol::Transport(name, SOURCE_PORT), port),
         };
-        Ok(Some(Packet { replying: Some(port), ..Packet::new(cluster, from, self.from, protocol, None)? }))
+        let mac = neighbor_mac(from, self.source, self.from);
+        Ok(Some(Packet { replying: Some(port), ..Packet::new(cluster, from, self.from, protocol, mac)? }))
     }
 
     /// The packet as the physical gateway sends it back, if it went there and a load balancer has addressed it to a pod
@@ -192,11 +193,23 @@ impl<'a> Packet<'a> {
     }
 }
 
+/// The MAC of `peer`, if it has the address `to` in the subnet of `source`. That saves a search among the subnet's IPs.
+pub(super) fn neighbor_mac(source: &Port, peer: &Port, to: IpAddr) -> Option<String> {
+    let mac = peer.annotation(keys::MAC_ADDRESS);
+    let is_neighbor = source.annotation(keys::LOGICAL_SWITCH) == peer.annotation(keys::LOGICAL_SWITCH)
+        && is_on_link(source, to)
+        && peer.address(keys::IP_ADDRESS, to.is_ipv6()) == Some(to);
+    (is_neighbor && is_mac(mac)).then(|| mac.to_owned())
+}
+
+fn is_on_link(source: &Port, to: IpAddr) -> bool {
+    crds::net::parse_dual_cidrs(source.annotation(keys::CIDR)).is_ok_and(|nets| nets.contains(&to))
+}
+
 /// The MAC that the source would resolve: the destination's within its subnet, otherwise its gateway's.
 fn next_mac(cluster: &Cluster, source: &Port, to: IpAddr) -> Result<String> {
     let subnet = source.annotation(keys::LOGICAL_SWITCH);
-    let on_link =
-        crds::net::parse_dual_cidrs(source.annotation(keys::CIDR)).is_ok_and(|nets| nets.contains(&to));
+    let on_link = is_on_link(source, to);
     // With u2oInterconnection, the annotation names the physical gateway, but the default route the router.
     if !on_link
         && [keys::PROVIDER_NETWORK, keys::LOGICAL_ROUTER].iter().all(|key| !source.annotation(key).is_empty())
@@ -218,7 +231,8 @@ fn next_mac(cluster: &Cluster, source: &Port, to: IpAddr) -> Result<String> {
             return Ok(mac.to_owned());
         }
     }
-    let ips = cluster.list::<crds::Ip>(&[&format!("--selector=ovn.kubernetes.io/subnet={subnet}")])?;
+    let ips =
+        cluster.select_all::<crds::Ip>("labelSelector", &format!("ovn.kubernetes.io/subnet={subnet}"))?;
     let owner = ips.iter().find(|ip| ip.spec.ip_address.split(',').any(is_next));
     Ok(owner
         .map(|ip| ip.spec.mac_address.as_str())

@@ -1,12 +1,11 @@
 //! Names the setting of a routed class that keeps a packet out.
 
-use std::collections::BTreeMap;
-
+use anyhow::Result;
 use crds::diagnostics::ClassRefusal;
-use crds::routed::{self, SegmentName};
-use crds::{SubnetSpec, net};
+use crds::routed::SegmentName;
 
 use super::Hop;
+use super::owners::Owners;
 use super::packet::Packet;
 
 /// A packet that an ACL of a switch has dropped.
@@ -23,22 +22,18 @@ pub(super) struct Dropped<'a> {
 
 impl Dropped<'_> {
     /// `None` unless the switch is a routed class's.
-    pub(super) fn explain(&self, subnets: &BTreeMap<String, SubnetSpec>) -> Option<Hop> {
-        let class = SegmentName::parse(self.subnet)?.class;
+    pub(super) fn explain(&self, owners: &Owners<'_>) -> Result<Option<Hop>> {
+        let Some(SegmentName { class, .. }) = SegmentName::parse(self.subnet) else { return Ok(None) };
         let Packet { from, to, .. } = *self.packet;
-        let has_destination = |(name, spec): (&String, &SubnetSpec)| {
-            routed::is_segment(name)
-                && net::parse_dual_cidrs(&spec.cidr_block).is_ok_and(|nets| nets.contains(&to))
-        };
 
         let refusal = ClassRefusal {
             is_egress: self.is_egress,
             from,
             to,
-            is_to_tenant: subnets.iter().any(has_destination),
+            is_to_tenant: owners.is_routed(to)?,
             service: self.service.map(String::from),
             is_load_balancer: self.is_load_balancer,
         };
-        Some(Hop::new("TenantNetworkClass", class, refusal.to_string()))
+        Ok(Some(Hop::new("TenantNetworkClass", class, refusal.to_string())))
     }
 }

@@ -77,9 +77,12 @@ impl Crossing {
         let default =
             cluster.find::<Subnet>("", SUBNET)?.context("the service links have no Subnet")?.spec.vpc;
         let inbound = router == default;
-        let mut links = cluster.service_links()?.into_iter();
-        let link =
-            links.find(|it| if inbound { it.addresses.contains(&to.to_string()) } else { it.vpc == router });
+        let link = match inbound {
+            true => {
+                cluster.service_links()?.into_iter().find(|link| link.addresses.contains(&to.to_string()))
+            }
+            false => cluster.service_link(router)?,
+        };
         let link = link.with_context(|| format!("no service link leads from Vpc {router} to {to}"))?;
         let own = format!("{ROUTER_PREFIX}{}", link.vpc);
         let inner = format!("{SWITCH_PREFIX}{}", link.vpc);
