@@ -52,13 +52,6 @@ pub(super) fn core_config(
 
     let flows =
         if given.flows_given { flags.enable_flow_records } else { switch(crds::flows::ENABLED, env)? };
-    if flags.enable_stateless_pods && flows {
-        return Err(invalid(
-            "--enable-stateless-pods",
-            "flow records need connection tracking",
-            "turn one of them off",
-        ));
-    }
 
     let shards = shards(flags.service_shards.trim())?;
     let previous_pod_cidrs = or_variable(&flags.previous_pod_cidrs, "WEIR_PREVIOUS_POD_CIDRS", env);
@@ -132,7 +125,6 @@ pub(super) fn core_config(
             "WEIR_FLOW_SAMPLE_PERCENT",
             env,
         ))?,
-        stateless_pods: flags.enable_stateless_pods,
         pull_secrets: crds::spelling::entries(&pull_secrets).map(Into::into).collect(),
         nameservers: list(&nameservers, CLUSTER_DNS, "an IP address", "correct agent.clusterDNS")?,
         probe_sources: probe_sources(flags.probe_source_ips.trim())?,

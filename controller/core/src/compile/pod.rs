@@ -245,8 +245,6 @@ fn interface(
         if confined.is_some() {
             acls::join_restricted(&allocation.subnet, &subnet, &allocation.port, facts);
             routed::members::join(view, nic.namespace, &allocation, facts);
-        } else if !serving.requests.contains_key(keys::SECURITY_GROUPS) {
-            super::subnet::stateless::join(view, object, &subnet, &allocation, facts);
         }
         if nic.provider == keys::DEFAULT_PROVIDER {
             previous_plugin::check_subnet(view.config(), object, pod, &allocation.subnet, facts);

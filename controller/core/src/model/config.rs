@@ -89,8 +89,6 @@ pub struct Config {
     pub flows: bool,
     /// `--flow-sample-percent`: the share of allowed connections that are recorded, unless all are.
     pub sample_percent: Option<u8>,
-    /// `--enable-stateless-pods`: traffic between pods that no rule concerns is not tracked.
-    pub stateless_pods: bool,
     /// `WEIR_IMAGE_PULL_SECRETS`: the Secrets that generated pods name, each in its own namespace.
     pub pull_secrets: Vec<String>,
     /// `WEIR_CLUSTER_DNS`: the DNS servers that the kubelets give to pods.

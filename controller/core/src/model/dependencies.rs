@@ -21,8 +21,6 @@ pub(crate) enum StoreKey {
     List(Kind),
     Endpoints(Name),
     AnyPolicy,
-    /// Who balances load to an address or port.
-    Balanced(Arc<str>),
     /// Whether a kind has at least this many objects.
     AtLeast(Kind, usize),
     PortGroupUsers(Arc<str>),

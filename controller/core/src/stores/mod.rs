@@ -4,7 +4,6 @@
 //! The stores record what changes and [`StoreReader`] records what a unit reads, under the
 //! same [`StoreKey`]s. Anything that combines several objects is derived in compile.
 
-mod balanced;
 mod budget;
 mod capacity;
 mod conntrack;
@@ -92,8 +91,6 @@ pub(crate) struct Stores {
     port_numbers: Index<PortName, u16>,
     /// By node.
     host_ports: Index<Arc<str>, (Protocol, u16)>,
-    /// The namespaces that balance load to an address or port.
-    balanced: Index<Arc<str>, Arc<str>>,
     selection: Selection,
     /// Changes of `objects`, `linked`, `port_numbers`, `host_ports` and `selection`.
     changed: Vec<StoreKey>,
@@ -123,7 +120,6 @@ impl Stores {
             linked: BTreeMap::new(),
             rule_vpcs: BTreeMap::new(),
             port_numbers: Index::default(),
-            balanced: Index::default(),
             selection: Selection::default(),
             changed: Vec::new(),
         }
@@ -137,7 +133,6 @@ impl Stores {
         let same = old.zip(new).is_some_and(|(old, new)| old.same_input(new));
         self.link(old, new, same);
         self.note_enclosure(old, new, same);
-        self.note_backends(old, new);
         self.note_block(old, new);
         self.note_conntrack(old, new);
         self.note_switch(old, new);

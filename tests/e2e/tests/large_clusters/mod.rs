@@ -9,9 +9,9 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use crds::flows::{API, Batch, Flow};
 use e2e::cluster::Cluster;
-use e2e::servers::{PORT, blocked, eventually, policy, reachable, service, start};
-use e2e::settings::{Changed, Values, set_argument};
-use e2e::sockets::{Conversation, Host};
+use e2e::servers::{PORT, eventually, policy, reachable, service, start};
+use e2e::settings::Values;
+use e2e::sockets::Host;
 use e2e::workload::Namespace;
 use e2e::{apply, cluster_test};
 use serde_json::json;
@@ -63,38 +63,6 @@ fn services_move_into_shards_and_back_under_traffic(cluster: &Cluster) -> Result
         }
         moves.join().unwrap()
     })
-}
-
-#[apply(cluster_test)]
-fn stateless_pods_are_tracked_again_once_a_rule_selects_them(cluster: &Cluster) -> Result<()> {
-    let _flag = Changed::arguments(cluster, ("deployment", "kube-ovn-controller"), |arguments| {
-        set_argument(arguments, "enable-stateless-pods", "true");
-    })?;
-    let namespace = Namespace::create(cluster, "stateless")?;
-    let pods = [("client", "n1"), ("web", "n2"), ("vault", "n2")];
-    let [client, web, vault] = start(&namespace, pods.map(|(name, node)| (name, node, json!({}))))?;
-    cluster.settle_flows()?;
-    let from = Host::pod(cluster, &client)?;
-    let open = |pod, ip: &_| Conversation::open(&from, &Host::pod(cluster, pod)?, (*ip, 7432));
-    let mut kept = web.addresses.iter().map(|ip| open(&web, ip)).collect::<Result<Vec<_>>>()?;
-    let mut cut = open(&vault, &vault.addresses[0])?;
-    let mut tracked = || {
-        kept.iter_mut().try_for_each(Conversation::say)?;
-        let dump = |node| cluster.in_switch(&node, &["ovs-appctl", "dpctl/dump-conntrack"]);
-        anyhow::Ok(cluster.nodes()?.into_iter().map(dump).collect::<Result<String>>()?.contains("port=7432"))
-    };
-    ensure!(!tracked()?, "a connection between unselected pods is tracked");
-
-    let vips = service(cluster, &namespace, "web", json!({}))?;
-    reachable(cluster, &client.source(), &vips, 80)?;
-    reachable(cluster, &web.source(), &vips, 80)?;
-    cluster.settle_flows()?;
-    ensure!(tracked()?, "the connections of a backend are not tracked");
-
-    policy(&namespace, "vault", json!({}))?;
-    blocked(cluster, &client.source(), &vault.addresses, PORT)?;
-    ensure!(cut.say().is_err(), "an untracked connection passes a new policy");
-    reachable(cluster, &vault.source(), &client.addresses, PORT)
 }
 
 #[apply(cluster_test)]

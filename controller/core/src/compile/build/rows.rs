@@ -134,8 +134,6 @@ pub(crate) fn egress_group(node: &str) -> String {
 
 /// Name prefix of the port group of an underlay subnet's pods.
 pub(crate) const VLAN_GROUP: &str = "weir_vlan_";
-/// Name prefix of the port groups of pods without connection tracking.
-pub(crate) const STATELESS_GROUP: &str = "weir_stateless_";
 
 /// The external id of per-pod rows. Their owner cannot be derived from the row, so Weir deletes only those
 /// with this id.

@@ -9,7 +9,6 @@ pub(crate) mod querier;
 pub(super) use localnet::network_problem;
 pub(super) mod replies;
 mod spec;
-pub(super) mod stateless;
 mod status;
 mod topology;
 pub(crate) mod u2o;
@@ -84,7 +83,6 @@ pub(super) fn compile(view: &dyn View, name: &Arc<str>) -> Facts {
             outcome.acls.extend(routed::isolation::rows(view, name, &subnet.spec, &mut facts));
         } else {
             outcome.acls = acls::rows(view, name, &subnet.spec, &mut facts);
-            stateless::rows(view, name, &subnet.spec, &mut facts);
             super::audit::record_defaults(view, name, &subnet.spec, &mut facts);
         }
         if gateway::centralized(view, &subnet) {

@@ -3,9 +3,12 @@
 use crds::names::{REFUSED_GROUP, RESTRICTED_GROUP, TENANT_GROUP};
 
 use super::TaggedRow;
-use crate::compile::build::rows::{STATELESS_GROUP, VLAN_GROUP};
+use crate::compile::build::rows::VLAN_GROUP;
 use crate::compile::meters;
 use crate::model::compiled::Table;
+
+/// A database of release 0.4 may have such groups, whose pods skip connection tracking until they are removed.
+const STATELESS_GROUP: &str = "weir_stateless_";
 
 pub(super) fn claim(table: Table, row: &TaggedRow<'_>, parent: Option<&str>) -> bool {
     let group = |name: &str| {
