@@ -55,11 +55,11 @@ async fn beside_another_plugin_there_are_routes_and_no_service_rules() {
     assert_eq!(node["status"]["conditions"][0]["reason"], "OtherPluginIsUp", "{node}");
 }
 
-/// Tunnel devices are kept up and without TX checksum offload. VXLAN keeps its offload unless the flag is set.
+#[rstest::rstest]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tunnel_devices_are_up_and_without_checksum_offload() {
+async fn tunnel_devices_are_up_and_lose_checksum_offload_only_on_request(#[values(false, true)] off: bool) {
     let machine = TestNode::boot().await;
-    let _agent = machine.start_daemon();
+    let _agent = machine.start_daemon_with(&[&format!("--set-vxlan-tx-off={off}")]);
     machine.wait_ready().await;
     let elsewhere = new_namespace();
     let host = &machine.host;
@@ -72,10 +72,7 @@ async fn tunnel_devices_are_up_and_without_checksum_offload() {
         until(&machine, "a device that is down is set up", &up).await;
         run(&machine.namespace, &format!("ip link set {name} down"));
         until(&machine, "again", &up).await;
+        assert_eq!(host.ethtool.tx_checksum(name).unwrap(), !off, "{name}");
+        assert_eq!(host.ethtool.driver(name).unwrap(), "veth");
     }
-    until(&machine, "geneve's checksums are off", async || {
-        !host.ethtool.tx_checksum("genev_sys_6081").unwrap()
-    })
-    .await;
-    assert!(host.ethtool.tx_checksum("vxlan_sys_4789").unwrap(), "--set-vxlan-tx-off is false");
 }

@@ -158,7 +158,7 @@ pub struct Flags {
     /// Lifetime of IPsec certificates in seconds.
     #[arg(long, default_value_t = 63_072_000)]
     pub ovn_ipsec_cert_duration: u64,
-    /// Disable TX checksum offload on the VXLAN device.
+    /// Disable TX checksum offload on the Geneve or VXLAN device. On nodes with a vmxnet3 NIC, it is always off.
     #[arg(long, go_switch = false)]
     pub set_vxlan_tx_off: bool,
     /// Permissions of log files, in octal.

@@ -1,19 +1,21 @@
 //! Cilium, built from its Go module and installed with its own chart. It needs nodes with their own kernel.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
 use crate::cache::{Cache, Key};
 use crate::go_source::{self, Build};
-use crate::plan::{API_PORT, HOST_CONTROL, Net};
+use crate::plan::{API_PORT, Family, HOST_CONTROL, Net};
 use crate::run::{check, command};
 use crate::state::Lab;
-use crate::{api, debian, install, kernel, source_folder};
+use crate::{api, debian, demo, install, kernel, life, secondary, source_folder};
 
 const MODULE: &str = "github.com/cilium/cilium@v1.18.2";
 const LINK_FLAGS: &str = "-X github.com/cilium/cilium/pkg/version.ciliumVersion=1.18.2";
 const IMAGE: &str = "localhost/cilium:lab";
+const READY: Duration = Duration::from_secs(120);
 const PACKAGES: &[&str] = &["clang", "bpftool", "iproute2", "iptables", "ipset", "kmod"];
 
 fn file(name: &str) -> PathBuf {
@@ -40,6 +42,17 @@ pub fn archive(cache: &Cache) -> Result<PathBuf> {
             check(command("bash", [&script, &source, &programs]).current_dir(copy))
         })
     })
+}
+
+/// Brings up two IPv4 guests whose only network plugin is Cilium.
+pub fn lab_without_weir(name: &str) -> Result<Lab> {
+    kernel::add_images(&demo::control_plane(name, Family::Ipv4, None)?, &[archive(&Cache::open()?)?])?;
+    let lab = demo::prepare_bare_guests(name, 2, Family::Ipv4)?;
+
+    secondary::install_loopback(&lab)?;
+    install_with(&lab, &[])?;
+    life::wait_nodes_ready(&lab, READY)?;
+    Ok(lab)
 }
 
 /// Chains Cilium after Weir. The guests must have [`archive`].

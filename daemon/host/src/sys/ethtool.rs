@@ -1,4 +1,4 @@
-//! TX checksum offload off, by the ethtool ioctl (`ethtool -K IF tx off`).
+//! A device's driver and its TX checksum offload, by the ethtool ioctl.
 //!
 //! The userspace datapath of OVS reads packets from a tap or packet socket.
 //! With offload on, the kernel leaves their checksums to hardware that is not
@@ -13,6 +13,16 @@ use socket2::{Domain, Socket, Type};
 const ETHTOOL_STXCSUM: u32 = 0x17;
 /// Reads it (`ETHTOOL_GTXCSUM`).
 const ETHTOOL_GTXCSUM: u32 = 0x16;
+/// Reads the driver's name and versions (`ETHTOOL_GDRVINFO`).
+const ETHTOOL_GDRVINFO: u32 = 0x03;
+
+/// The kernel's `ethtool_drvinfo`.
+#[repr(C)]
+struct DriverInfo {
+    cmd: u32,
+    driver: [u8; 32],
+    rest: [u8; 160],
+}
 
 #[repr(C)]
 struct EthtoolValue {
@@ -64,23 +74,41 @@ impl EthtoolSocket {
         }
     }
 
+    /// The name of the device's driver.
+    ///
+    /// # Errors
+    /// If the device does not exist, or does not tell.
+    pub fn driver(&self, device: &str) -> io::Result<String> {
+        let mut info = DriverInfo { cmd: ETHTOOL_GDRVINFO, driver: [0; _], rest: [0; _] };
+        // SAFETY: the kernel writes one `ethtool_drvinfo` for this command.
+        unsafe { self.call(device, &mut info) }?;
+        Ok(String::from_utf8_lossy(&info.driver).trim_end_matches('\0').to_owned())
+    }
+
     fn value(&self, device: &str, cmd: u32, data: u32) -> io::Result<u32> {
+        let mut value = EthtoolValue { cmd, data };
+        // SAFETY: the kernel reads and writes one `ethtool_value` for these commands.
+        unsafe { self.call(device, &mut value) }?;
+        Ok(value.data)
+    }
+
+    /// # Safety
+    /// `T` must have the layout that the kernel expects for the command in its first field.
+    unsafe fn call<T>(&self, device: &str, value: &mut T) -> io::Result<()> {
         if device.len() >= libc::IFNAMSIZ {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "device name too long"));
         }
-        let mut value = EthtoolValue { cmd, data };
         // SAFETY: `ifreq` is plain old data; all-zero is a valid value.
         let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
         for (to, from) in request.ifr_name.iter_mut().zip(device.bytes()) {
             *to = from as libc::c_char;
         }
-        request.ifr_ifru.ifru_data = std::ptr::from_mut(&mut value).cast();
-        // SAFETY: the request and the value it points to outlive the call; the
-        // kernel reads and writes exactly one `ethtool_value` for these commands.
+        request.ifr_ifru.ifru_data = std::ptr::from_mut(value).cast();
+        // SAFETY: the request and the value it points to outlive the call.
         let result = unsafe { libc::ioctl(self.0.as_raw_fd(), libc::SIOCETHTOOL as _, &mut request) };
         if result < 0 {
             return Err(io::Error::last_os_error());
         }
-        Ok(value.data)
+        Ok(())
     }
 }

@@ -305,10 +305,11 @@ impl Initialiser {
         Ok(choice)
     }
 
-    /// Sets the kernel's tunnel devices up and disables TX checksum offload on them, as Kube-OVN does.
+    /// Sets the kernel's tunnel devices up. They keep their TX checksum offload where it works, since without it the
+    /// kernel cuts a large TCP segment into packets before the tunnel, and each of them takes the host's path alone.
     async fn tunnel_devices(&self, host: &HostView) {
-        let vxlan_off = self.inputs.flags.set_vxlan_tx_off;
-        for (name, off) in [("genev_sys_6081", true), ("vxlan_sys_4789", vxlan_off)] {
+        let off = self.inputs.flags.set_vxlan_tx_off || self.has_faulty_offload(host);
+        for name in ["genev_sys_6081", "vxlan_sys_4789"] {
             let Some(link) = host.link(name) else { continue };
             let mut failed = Vec::new();
             if off && let Err(error) = self.offload_off(name) {
@@ -323,6 +324,13 @@ impl Initialiser {
                 tracing::warn!(device = name, reason, "failed to configure a tunnel device");
             }
         }
+    }
+
+    /// Several versions of VMware's NIC and its driver compute wrong checksums for tunnel packets.
+    fn has_faulty_offload(&self, host: &HostView) -> bool {
+        let mut physical = host.links.iter().filter(|link| link.kind.is_none());
+        physical
+            .any(|link| self.inputs.host.ethtool.driver(&link.name).is_ok_and(|driver| driver == "vmxnet3"))
     }
 
     pub(super) fn offload_off(&self, device: &str) -> std::io::Result<()> {

@@ -116,9 +116,6 @@ pub(crate) fn contradictions(flags: &Flags) -> Vec<Finding> {
     let mut warn = |problem: String, remedy: &str| {
         findings.push(finding("flags", Severity::Warning, problem, remedy));
     };
-    if flags.set_vxlan_tx_off && flags.network_type != NetworkType::Vxlan {
-        warn("--set-vxlan-tx-off without --network-type=vxlan has no effect".into(), "remove it");
-    }
     if flags.non_primary_cni_mode && flags.clamp_mss {
         warn(
             "--clamp-mss has no effect with --non-primary-cni-mode".into(),

@@ -110,7 +110,6 @@ fn flags_that_contradict_each_other() {
         (vec!["--mtu=500"], Fatal),
         (vec!["--cni-conf-name=a/b.conflist"], Fatal),
         (vec!["--non-primary-cni-mode", "--kube-proxy-replacement"], Fatal),
-        (vec!["--set-vxlan-tx-off=true"], Warning),
         (vec!["--non-primary-cni-mode=true", "--clamp-mss=true"], Warning),
     ] {
         let v4 = Facts { wants_ipv6: false, ..good() };

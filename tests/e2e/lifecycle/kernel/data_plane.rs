@@ -1,13 +1,16 @@
 //! `make bench-data-plane`: what traffic between two kernel nodes costs, in the guests' instruction-counted time.
 
-use anyhow::{Context, Result, ensure};
+use std::net::IpAddr;
+
+use anyhow::{Context, Result};
 use e2e::cluster::{Cluster, SYSTEM};
 use e2e::lifecycle::with_lab;
 use e2e::manifest::Manifest;
-use e2e::servers::{eventually, start};
-use e2e::settings::{Changed, set_argument};
+use e2e::routed;
+use e2e::servers::{eventually, policy, service, start};
 use e2e::workload::Namespace;
 use lab::checks::probe::PodView;
+use lab::cilium;
 use lab::plan::Net;
 use lab::progress::say;
 use serde_json::json;
@@ -44,65 +47,84 @@ kind: Subnet
 metadata: {name: load}
 spec: {vlan: load, cidrBlock: 192.0.2.0/24, excludeIps: [192.0.2.1..192.0.2.9], mtu: 1400}
 ";
+const HEADING: &str = "\n| path | Mbit | requests | connections |\n|---|---|---|---|";
 
 #[test]
 fn beside_plain_routing_and_plain_ovs() -> Result<()> {
     with_lab(LAB, create, |cluster| {
-        cluster.kubectl(&["-n", SYSTEM, "scale", "deployment/coredns", "--replicas=0"])?;
         let _vlan = Manifest::apply(cluster, VLAN)?.ready()?;
         let namespace = Namespace::create(cluster, "load")?;
         let on_vlan = || json!({ crds::keys::LOGICAL_SWITCH: "load" });
         let underlay =
             start(&namespace, [("vlan-client", "n1", on_vlan()), ("vlan-server", "n2", on_vlan())])?;
         let pods = start(&namespace, [("client", "n1", json!({})), ("server", "n2", json!({}))])?;
-        let mut rows = Vec::new();
-        for (path, ends) in [
-            ("Plain routing", routed(cluster, &pods)?),
-            ("Plain OVS with Geneve", bridged(cluster, &pods)?),
-            ("Weir on an underlay subnet", underlay),
-            ("Weir", pods.clone()),
-        ] {
-            in_pod(cluster, &ends[1], &format!("echo '{NGINX}' > /run/nginx.conf"))?;
-            start_in_pod(cluster, &ends[1], "nginx -c /run/nginx.conf")?;
-            start_in_pod(cluster, &ends[1], "iperf3 --server")?;
-            rows.push(measure(cluster, path, &ends)?);
-        }
-        let _flag = Changed::arguments(cluster, ("deployment", "kube-ovn-controller"), |arguments| {
-            set_argument(arguments, "enable-stateless-pods", "true");
-        })?;
-        eventually("the datapath to skip conntrack", || {
-            ensure!(lookups(cluster, &pods)? == 0, "it does not");
+
+        let mut in_tenant = String::new();
+        routed::with_class(cluster, || {
+            let ends = routed::start(cluster, [["team-a", "client", "n1"], ["team-a", "server", "n2"]])?;
+            cluster.kubectl(&["-n", SYSTEM, "scale", "deployment/coredns", "--replicas=0"])?;
+            in_tenant = serve_and_measure(cluster, "Weir in a routed tenant", &ends)?;
             Ok(())
         })?;
-        rows.push(measure(cluster, "Weir with `--enable-stateless-pods`", &pods)?);
-        println!("\n| path | Mbit | requests | connections |\n|---|---|---|---|\n{}", rows.join("\n"));
+
+        let mut rows = vec![
+            serve_and_measure(cluster, "Plain routing", &plainly_routed(cluster, &pods)?)?,
+            serve_and_measure(cluster, "Plain OVS with Geneve", &bridged(cluster, &pods)?)?,
+            serve_and_measure(cluster, "Weir on an underlay subnet", &underlay)?,
+        ];
+        rows.extend(measure_plugin(cluster, "Weir", &namespace, &pods)?);
+        println!("{HEADING}\n{}\n{in_tenant}", rows.join("\n"));
         Ok(())
     })
 }
 
-/// The datapath flows for the pods' addresses that use conntrack, on both nodes.
-fn lookups(cluster: &Cluster, [client, server]: &[PodView; 2]) -> Result<usize> {
-    let address = server.address(true)?;
-    let matches = [address, client.address(true)?].map(|ip| format!("={ip},"));
-    let mut count = 0;
-    for node in cluster.nodes()? {
-        in_pod(cluster, client, &format!("ab -q http://{address}/"))?;
-        let dump = cluster.in_switch(&node, &["ovs-appctl", "dpctl/dump-flows"])?;
-        let flows =
-            Vec::from_iter(dump.lines().filter(|flow| matches.iter().any(|text| flow.contains(text))));
-        ensure!(!flows.is_empty(), "{dump}");
-        count += flows.iter().filter(|flow| flow.contains("ct(")).count();
-    }
-    Ok(count)
+/// Cilium has its defaults: VXLAN tunnels, and kube-proxy for Services.
+#[test]
+fn cilium_on_equal_guests() -> Result<()> {
+    with_lab("only-cilium", cilium::lab_without_weir, |cluster| {
+        let namespace = Namespace::create(cluster, "load")?;
+        let pods = start(&namespace, [("client", "n1", json!({})), ("server", "n2", json!({}))])?;
+        println!("{HEADING}\n{}", measure_plugin(cluster, "Cilium", &namespace, &pods)?.join("\n"));
+        Ok(())
+    })
+}
+
+/// The rows for two pods: directly, through a Service, and directly under policies at both ends.
+fn measure_plugin(
+    cluster: &Cluster,
+    plugin: &str,
+    namespace: &Namespace<'_>,
+    pods: &[PodView; 2],
+) -> Result<[String; 3]> {
+    let [client, server] = pods;
+    let direct = serve_and_measure(cluster, plugin, pods)?;
+
+    let ports = [80, 5201].map(|port| json!({ "name": format!("p{port}"), "port": port }));
+    let vips = service(cluster, namespace, "server", json!({ "ports": ports }))?;
+    let vip = *vips.iter().find(|ip| ip.is_ipv4()).context("the Service has no IPv4 address")?;
+    let balanced = measure(cluster, &format!("{plugin} through a Service"), client, vip)?;
+
+    let peer = |app| json!([{ "podSelector": { "matchLabels": { "app": app } } }]);
+    policy(namespace, "client", json!({ "policyTypes": ["Egress"], "egress": [{ "to": peer("server") }] }))?;
+    policy(namespace, "server", json!({ "ingress": [{ "from": peer("client") }] }))?;
+    let guarded = measure(cluster, &format!("{plugin} under policies"), client, server.address(true)?)?;
+    Ok([direct, balanced, guarded])
+}
+
+fn serve_and_measure(cluster: &Cluster, path: &str, [client, server]: &[PodView; 2]) -> Result<String> {
+    in_pod(cluster, server, &format!("echo '{NGINX}' > /run/nginx.conf"))?;
+    start_in_pod(cluster, server, "nginx -c /run/nginx.conf")?;
+    start_in_pod(cluster, server, "iperf3 --server")?;
+    measure(cluster, path, client, server.address(true)?)
 }
 
 /// A row of the table: the work per second of the client's node's CPU, in the best round.
-fn measure(cluster: &Cluster, path: &str, [client, server]: &[PodView; 2]) -> Result<String> {
-    let address = server.address(true)?.to_string();
-    eventually("the server", || in_pod(cluster, client, &format!("ab -q -s 5 http://{address}/")))?;
+fn measure(cluster: &Cluster, path: &str, client: &PodView, server: IpAddr) -> Result<String> {
+    eventually("the server", || in_pod(cluster, client, &format!("ab -q -s 5 http://{server}/")))?;
+
     let mut row = format!("| {path} |");
     for (command, work, count) in LOADS {
-        let round = format!("{} > /dev/null; {BUSY}\n", command.replace("SERVER", &address));
+        let round = format!("{} > /dev/null; {BUSY}\n", command.replace("SERVER", &server.to_string()));
         let output = in_pod(cluster, client, &format!("{QUIET}; {BUSY}\n{}", round.repeat(count)))?;
         let ticks = output.lines().map(str::parse).collect::<Result<Vec<i32>, _>>()?;
         let rounds = Vec::from_iter(ticks.windows(2).map(|pair| pair[1] - pair[0]));
@@ -122,11 +144,11 @@ fn add_namespace(cluster: &Cluster, beside: &PodView, name: &str, address: &str)
     Ok(PodView { addresses: vec![address.parse()?], ..beside.clone() })
 }
 
-fn node_address(cluster: &Cluster, pod: &PodView) -> Result<std::net::IpAddr> {
+fn node_address(cluster: &Cluster, pod: &PodView) -> Result<IpAddr> {
     Ok(cluster.lab.plan.primary(Net::Management, cluster.lab.node(&pod.node)?.host()))
 }
 
-fn routed(cluster: &Cluster, pods: &[PodView; 2]) -> Result<[PodView; 2]> {
+fn plainly_routed(cluster: &Cluster, pods: &[PodView; 2]) -> Result<[PodView; 2]> {
     let side = |own: usize, other: usize| {
         let end = add_namespace(cluster, &pods[own], "routed", &format!("172.30.{own}.2"))?;
         let script = format!(

@@ -1,12 +1,10 @@
 //! The real Cilium with its own tunnels, and Weir on the kernel's datapath.
 
 use anyhow::{Result, ensure};
-use e2e::cluster::{Cluster, PATIENCE, SYSTEM};
+use e2e::cluster::{Cluster, SYSTEM};
 use e2e::lifecycle::with_lab;
-use lab::cache::Cache;
-use lab::plan::Family;
 use lab::state::Lab;
-use lab::{api, cilium, demo, install, kernel, life, secondary};
+use lab::{api, cilium, install};
 use serde_json::json;
 
 use super::shop::{NEW, OLD, Shop};
@@ -15,13 +13,7 @@ use super::{expect_no_trace, expect_refusal, migrate};
 const REQUIRED: [&str; 2] = ["cni.exclusive=false", "operator.unmanagedPodWatcher.restart=false"];
 
 fn create(name: &str) -> Result<Lab> {
-    let archive = cilium::archive(&Cache::open()?)?;
-    kernel::add_images(&demo::control_plane(name, Family::Ipv4, None)?, &[archive])?;
-    let lab = demo::prepare_bare_guests(name, 2, Family::Ipv4)?;
-
-    secondary::install_loopback(&lab)?;
-    cilium::install_with(&lab, &[])?;
-    life::wait_nodes_ready(&lab, PATIENCE)?;
+    let lab = cilium::lab_without_weir(name)?;
     install::apply_dns(&lab)?;
     Ok(lab)
 }
