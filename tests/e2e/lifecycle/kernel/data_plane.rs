@@ -18,9 +18,9 @@ use serde_json::json;
 use super::{LAB, create, in_pod, start_in_pod};
 
 /// Each client's command, its work in megabits, requests or connections, and its rounds. Among many short rounds,
-/// one misses the node's periodic work.
+/// one misses the node's periodic work, and finds the emulated NIC keeping up.
 const LOADS: [(&str, f64, usize); 3] = [
-    ("iperf3 --client SERVER --bytes 62500000", 500.0, 2),
+    ("iperf3 --client SERVER --bytes 31250000", 250.0, 9),
     ("ab -q -k -n 2000 -c 4 http://SERVER/", 2000.0, 7),
     ("ab -q -n 500 -c 4 http://SERVER/", 500.0, 7),
 ];
