@@ -34,22 +34,22 @@ fn vsctl(database: &Server, arguments: &str) -> Result<()> {
 
 impl Chassis {
     pub(crate) fn start(rig: &Rig) -> Result<Self> {
-        Self::start_from(rig, &Root::from_env()?, 0, "netdev")
+        Self::start_from(rig, &Root::from_env()?, "netdev")
     }
 
     /// Starts it as a contender's release does.
     pub(crate) fn start_of(rig: &Rig, contender: &Contender) -> Result<Self> {
-        Self::start_from(rig, &contender.ovn, 0, "netdev")
+        Self::start_from(rig, &contender.ovn, "netdev")
     }
 
-    /// The same for any node. It carries no traffic, so several can run at once.
-    pub(crate) fn start_silent(rig: &Rig, contender: &Contender, node: usize) -> Result<Self> {
-        Self::start_from(rig, &contender.ovn, node, "dummy")
+    /// The same with a datapath that carries no traffic.
+    pub(crate) fn start_silent(rig: &Rig, contender: &Contender) -> Result<Self> {
+        Self::start_from(rig, &contender.ovn, "dummy")
     }
 
-    fn start_from(rig: &Rig, root: &Root, node: usize, datapath: &str) -> Result<Self> {
+    fn start_from(rig: &Rig, root: &Root, datapath: &str) -> Result<Self> {
         let database = Server::vswitch()?;
-        let name = objects::node_name(node);
+        let name = objects::node_name(0);
         vsctl(
             &database,
             &format!(
@@ -58,7 +58,7 @@ impl Chassis {
                  external_ids:ovn-bridge-datapath-type={datapath} \
                  -- add-br br-int -- set Bridge br-int datapath_type={datapath} fail_mode=secure",
                 rig.ovn.southbound.socket().display(),
-                objects::node_ip(node),
+                objects::node_ip(0),
             ),
         )?;
         let start = |program: &str, log: &str, arguments: &[&str]| {
