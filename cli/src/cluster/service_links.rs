@@ -35,7 +35,8 @@ impl Cluster {
     }
 
     pub(crate) fn service_links(&self) -> Result<Vec<ServiceLink>> {
-        Ok(self.list_all()?.into_iter().filter(is_link).filter_map(ServiceLink::of).collect())
+        let vips = self.select_all("labelSelector", keys::SERVICE_LINK_LABEL)?;
+        Ok(vips.into_iter().filter_map(ServiceLink::of).collect())
     }
 }
 
