@@ -15,19 +15,18 @@ function kubectl(t) {
   const folder = mkdtempSync(`${tmpdir()}/weir-ui-`);
   t.after(() => rmSync(folder, { recursive: true }));
   const lists = {
-    objects: [
-      ...many(10, (at) => ({ kind: "Vpc", metadata: { name: `vpc-${at}` }, status: { default: at === 0 } })),
-      ...many(100, (at) => ({
-        kind: "Subnet",
-        metadata: { name: `subnet-${at}` },
-        spec: { vpc: `vpc-${at < 64 ? 0 : 1 + (at % 9)}`, cidrBlock: `10.${at}.0.0/24` },
-        status: {
-          v4usingIPs: 2 * at,
-          v4availableIPs: 253 - 2 * at,
-          conditions: at === 7 ? [{ type: "Ready", status: "False", reason: "Invalid", message: MARKUP }] : [],
-        },
-      })),
-    ],
+    nothing: [],
+    vpcs: many(10, (at) => ({ kind: "Vpc", metadata: { name: `vpc-${at}` }, status: { default: at === 0 } })),
+    subnets: many(100, (at) => ({
+      kind: "Subnet",
+      metadata: { name: `subnet-${at}` },
+      spec: { vpc: `vpc-${at < 64 ? 0 : 1 + (at % 9)}`, cidrBlock: `10.${at}.0.0/24` },
+      status: {
+        v4usingIPs: 2 * at,
+        v4availableIPs: 253 - 2 * at,
+        conditions: at === 7 ? [{ type: "Ready", status: "False", reason: "Invalid", message: MARKUP }] : [],
+      },
+    })),
     pods: many(10_000, (at) => ({ kind: "Pod", metadata: { namespace: "load", name: `pod-${at}`, uid: `${at}` } })),
     events: many(10_000, (at) => ({
       involvedObject: { uid: `${at}` },
@@ -41,12 +40,22 @@ function kubectl(t) {
   const flow = (at, port, verdict) => ({ node: "n1", direction: "ingress", verdict, protocol: "TCP", port, source: end(at), destination: end(at + 1) });
   const flows = [...many(21, (at) => flow(at, 80, "allowed")), flow(20, 8080, "denied")];
   writeFileSync(`${folder}/flows`, JSON.stringify({ items: flows, time: 0, warnings: [] }));
-  const script = `case "$*" in *--raw*) f=flows ;; *" exec "*) echo {}; exit ;; *jsonpath*) echo a; exit ;; *" pods "*) f=pods ;; *" events "*) f=events ;; *) f=objects ;; esac; cat "${folder}/$f"`;
+  const script = `case "$*" in
+    *" exec "*) echo {}; exit ;;
+    *jsonpath*) echo a; exit ;;
+    *"/flows?"*) file=flows ;;
+    *"/pods?"*) file=pods ;;
+    *"/events?"*) file=events ;;
+    */vpcs) file=vpcs ;;
+    */subnets) file=subnets ;;
+    *) file=nothing ;;
+  esac
+  cat "${folder}/$file"`;
   writeFileSync(`${folder}/kubectl`, `#!/bin/sh\n${script}\n`, { mode: 0o755 });
   const addSubnet = () => {
     const added = { kind: "Subnet", metadata: { name: "added" }, spec: { vpc: "vpc-1", cidrBlock: "10.200.0.0/24" } };
-    writeFileSync(`${folder}/next`, JSON.stringify({ items: [...lists.objects, added] }));
-    renameSync(`${folder}/next`, `${folder}/objects`);
+    writeFileSync(`${folder}/next`, JSON.stringify({ items: [...lists.subnets, added] }));
+    renameSync(`${folder}/next`, `${folder}/subnets`);
   };
   return { environment: { KUBECTL: `${folder}/kubectl` }, addSubnet };
 }
