@@ -38,5 +38,5 @@ soak-isolation: $(LAB) tools ## Tenant isolation on random mixes of features (WE
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test --workspace --test integration -- isolation::a_restricted_tenant isolation::connections isolation::routed
 
 soak-northd: export WEIR_NORTHD_SEEDS ?= 200
-soak-northd: $(LAB) tools ## ovn-northd's incremental results against a recompute (WEIR_NORTHD_SEEDS=200, from WEIR_NORTHD_FIRST)
+soak-northd: $(LAB) tools ## The incremental results of ovn-northd and ovn-controller against a recompute (WEIR_NORTHD_SEEDS=200, from WEIR_NORTHD_FIRST)
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test --workspace --test integration -- recompute::

@@ -16,6 +16,7 @@ mod isolation;
 mod leader_election;
 mod link_costs;
 mod networks;
+mod node_recompute;
 mod northd;
 mod policies;
 mod process;

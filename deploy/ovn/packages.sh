@@ -24,7 +24,7 @@ replace_program() {
   dpkg-deb --raw-extract "$output/$1"_*.deb /package
   rm "$output/$1"_*.deb
   install --strip --target-directory=/package/usr/bin "$2"
-  sed -i '/^Version:/ s/$/+weir9/' /package/DEBIAN/control
+  sed -i '/^Version:/ s/$/+weir10/' /package/DEBIAN/control
 }
 
 repack() {

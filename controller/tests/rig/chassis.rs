@@ -1,5 +1,6 @@
 //! An OVN chassis: a real ovs-vswitchd with dummy interfaces and a real ovn-controller.
 
+use std::collections::BTreeSet;
 use std::process::{Child, Stdio};
 
 use ovsdb::testing::real::{Root, Server};
@@ -100,19 +101,37 @@ impl Chassis {
     }
 
     /// Sends a command to the control socket of the process with this name.
-    fn appctl(&self, name: &str, command: &[&str]) {
+    fn appctl(&self, name: &str, command: &[&str]) -> String {
         let directory = self.database.directory();
         let socket = directory.join(format!("{name}.ctl"));
         let arguments = [&["-t", socket.to_str().unwrap()], command].concat();
-        self.root.run("usr/bin/ovs-appctl", directory, &arguments).unwrap();
+        self.root.run("usr/bin/ovs-appctl", directory, &arguments).unwrap()
+    }
+
+    /// Pauses ovn-controller during `changes`, so that it gets them in one pass.
+    pub fn in_one_pass(&self, changes: impl FnOnce()) {
+        self.appctl("ovn-controller", &["debug/pause"]);
+        changes();
+        self.appctl("ovn-controller", &["debug/resume"]);
     }
 
     /// Pauses ovn-controller during `changes`, so that it gets them in a pass that recomputes everything.
     pub fn in_a_recompute(&self, changes: impl FnOnce()) {
-        self.appctl("ovn-controller", &["debug/pause"]);
-        changes();
-        self.appctl("ovn-controller", &["inc-engine/recompute"]);
-        self.appctl("ovn-controller", &["debug/resume"]);
+        self.in_one_pass(|| {
+            changes();
+            self.appctl("ovn-controller", &["inc-engine/recompute"]);
+        });
+    }
+
+    /// How often ovn-controller has recomputed a node of its engine.
+    pub fn recomputes(&self, node: &str) -> u64 {
+        self.appctl("ovn-controller", &["inc-engine/show-stats", node, "recompute"]).trim().parse().unwrap()
+    }
+
+    /// The switches and routers for which it has flows.
+    pub fn datapaths(&self) -> BTreeSet<String> {
+        let dump = self.appctl("ovn-controller", &["debug/dump-local-datapaths"]);
+        dump.lines().map(str::to_owned).collect()
     }
 
     /// Kills ovn-controller, and starts it again after `changes`.

@@ -3,6 +3,8 @@
 
 #[cfg(feature = "api")]
 pub mod api;
+#[cfg(feature = "tenants")]
+pub mod northbound;
 pub mod procfs;
 #[cfg(feature = "tenants")]
 pub mod tenants;

@@ -23,8 +23,8 @@ const PORT: u16 = 8080;
 /// How many single tenants are added and removed.
 const SINGLES: usize = 5;
 /// The revocations of one phase, unless it has lasted too long.
-const SAMPLES: usize = 100;
-const LONGEST_PHASE: Duration = Duration::from_secs(90);
+const SAMPLES: u64 = 300;
+const LONGEST_PHASE: Duration = Duration::from_secs(200);
 const PATIENCE: Duration = Duration::from_secs(300);
 
 /// The kind of network that a class gives its tenants.
@@ -128,6 +128,14 @@ fn routed_dns() -> Vec<Manifest> {
     ]
 }
 
+/// The times of one revocation, from its request.
+struct Revocation {
+    /// Until the API server has answered.
+    stored: Duration,
+    /// Until the last accepted connection.
+    enforced: Duration,
+}
+
 /// The tenant whose policy is edited. Its pods are on the real chassis.
 struct Witness {
     client: Plugged,
@@ -143,25 +151,29 @@ impl Witness {
         rig.api.write("PATCH", &path, policy.to_string()).await
     }
 
-    /// Opens the port and closes it again. Returns the time from the last request to the last accepted connection.
-    async fn revoke(&self, rig: &Rig) -> Result<Duration> {
+    /// Opens the port and closes it after a pause.
+    async fn revoke(&self, rig: &Rig, pause: Duration) -> Result<Revocation> {
         let target = (self.server.ip, PORT).into();
         self.admit(rig, PORT).await?;
         let opened = first_connection(&self.client, target, self.listener.try_clone()?, PATIENCE).await?;
         ensure!(opened.is_some(), "the policy admits no connection");
+        tokio::time::sleep(pause).await;
 
         let began = Instant::now();
         let last = last_connection(&self.client, target, self.listener.try_clone()?, PATIENCE);
         self.admit(rig, PORT + 1).await?;
-        Ok(last.await?.context("the policy still admits connections")?.saturating_duration_since(began))
+        let stored = began.elapsed();
+        let last = last.await?.context("the policy still admits connections")?;
+        Ok(Revocation { stored, enforced: last.saturating_duration_since(began) })
     }
 
-    async fn revocations(&self, rig: &Rig) -> Result<Times> {
+    async fn revocations(&self, rig: &Rig) -> Result<Vec<Revocation>> {
         let (began, mut times) = (Instant::now(), Vec::new());
-        while times.len() < SAMPLES && began.elapsed() < LONGEST_PHASE {
-            times.push(self.revoke(rig).await?);
+        for sample in (0..SAMPLES).take_while(|_| began.elapsed() < LONGEST_PHASE) {
+            // Without a pause, each revocation would find OVN just done with its other work.
+            times.push(self.revoke(rig, Duration::from_millis(sample * 77 % 200)).await?);
         }
-        Ok(Times::new(times))
+        Ok(times)
     }
 }
 
@@ -212,7 +224,7 @@ impl Stage<'_> {
     }
 
     /// Each second, a tenant comes or goes.
-    async fn churn(&mut self, rig: &Rig) -> Result<Times> {
+    async fn churn(&mut self, rig: &Rig) -> Result<Vec<Revocation>> {
         let mut ticks = tokio::time::interval(Duration::from_secs(1));
         loop {
             ticks.tick().await;
@@ -230,9 +242,15 @@ impl Stage<'_> {
         };
 
         for (phase, times) in [("quiet", quiet), ("while one comes or goes each second", busy)] {
-            for percent in [50, 99] {
-                let milliseconds = times.at(percent).as_secs_f64() * 1000.0;
-                self.add(&format!("ms of a revocation, p{percent}, {phase}"), milliseconds);
+            let enforced = Times::new(times.iter().map(|it| it.enforced).collect());
+            let stored = Times::new(times.iter().map(|it| it.stored).collect());
+            let figures = [
+                ("a revocation, p50", enforced.at(50)),
+                ("a revocation, p99", enforced.at(99)),
+                ("its API request, p99", stored.at(99)),
+            ];
+            for (what, time) in figures {
+                self.add(&format!("ms of {what}, {phase}"), time.as_secs_f64() * 1000.0);
             }
         }
         Ok(())

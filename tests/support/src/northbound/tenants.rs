@@ -5,7 +5,8 @@ use rand::prelude::*;
 use super::SOUTHBOUND;
 
 const TENANTS: u8 = 4;
-pub(super) const CHASSIS: [&str; 2] = ["first", "second"];
+/// The gateway chassis. The first has the higher priority, and the links.
+pub const CHASSIS: [&str; 2] = ["chassis-n1", "chassis-n2"];
 
 /// The switches that all tenants share, and the meters.
 pub(super) const SHARED: &str = "ls-add wan -- lsp-add wan physical -- lsp-set-type physical localnet \
@@ -18,12 +19,13 @@ pub(super) const SHARED: &str = "ls-add wan -- lsp-add wan physical -- lsp-set-t
     -- copp-add copp1 icmp4-error meter1 -- copp-add copp1 reject meter1";
 
 /// If two switch ports name one router port, each recompute picks either as its peer. This transaction ends such ties.
-pub(super) fn delete_twins() -> String {
+pub fn delete_twins() -> String {
     Vec::from_iter((0..TENANTS).map(|tenant| format!("--if-exists lsp-del twin{tenant}"))).join(" -- ")
 }
 
+/// A tenant, by its number.
 #[derive(Clone, Copy)]
-pub(super) struct Tenant(pub u8);
+pub struct Tenant(pub u8);
 
 impl Tenant {
     pub(super) fn any(random: &mut StdRng) -> Self {
@@ -32,7 +34,7 @@ impl Tenant {
 
     /// One transaction.
     pub(super) fn change(self, random: &mut StdRng) -> String {
-        let commands = match random.random_range(0..60) {
+        let commands = match random.random_range(0..66) {
             0..12 => return self.create(),
             12..22 => return self.delete(),
             22..25 => self.subnet(),
@@ -41,18 +43,20 @@ impl Tenant {
             30..32 => self.delete_uplink(),
             32..35 => self.link(),
             35..37 => self.delete_link(),
-            37..40 => self.bind(random),
-            40..59 => self.edit(random),
+            37..43 => self.bind(random),
+            43..65 => self.edit(random),
             _ => self.irregularity(random),
         };
         self.fill(&commands)
     }
 
-    pub(super) fn create(self) -> String {
+    /// The transaction that creates all its rows.
+    pub fn create(self) -> String {
         self.fill(&[self.subnet(), self.uplink(), self.link()].join(" -- "))
     }
 
-    pub(super) fn delete(self) -> String {
+    /// The one that deletes them.
+    pub fn delete(self) -> String {
         let rest = "--if-exists lr-del v# -- --if-exists lb-del services# -- meter-del log#".to_owned();
         self.fill(&[self.delete_link(), self.delete_uplink(), self.delete_subnet(), rest].join(" -- "))
     }
@@ -101,7 +105,7 @@ impl Tenant {
 
     fn uplink(self) -> String {
         format!(
-            "{} -- {} -- lrp-set-gateway-chassis v#-wan first 100 -- lrp-set-gateway-chassis v#-wan second 99 \
+            "{} -- {} -- lrp-set-gateway-chassis v#-wan chassis-n1 100 -- lrp-set-gateway-chassis v#-wan chassis-n2 99 \
              -- --may-exist lr-nat-add v# snat 192.0.2.1# 10.1.#.0/24 \
              -- --may-exist lr-route-add v# 0.0.0.0/0 192.0.2.1 \
              -- acl-del wan to-lport 3200# ip4.dst==10.1.#.0/24 \
@@ -119,7 +123,7 @@ impl Tenant {
 
     fn link(self) -> String {
         format!(
-            "{} -- --may-exist lr-add l# -- set Logical_Router l# options:chassis=first \
+            "{} -- --may-exist lr-add l# -- set Logical_Router l# options:chassis=chassis-n1 \
                options:lb_force_snat_ip=router_ip options:dynamic_neigh_routers=true \
              -- {} -- {} -- {} \
              -- set Logical_Router_Port l#-inner# options:route_table=from-vpc \
@@ -144,7 +148,10 @@ impl Tenant {
     /// As a node does.
     fn bind(self, random: &mut StdRng) -> String {
         let chassis = CHASSIS.choose(random).unwrap();
-        let port = ["pod#", "cr-v#-wan"].choose(random).unwrap();
+        let port = ["pod#", "cr-v#-wan", "links-l#"].choose(random).unwrap();
+        if random.random_bool(0.2) {
+            return format!("{SOUTHBOUND}--if-exists clear Port_Binding {port} chassis");
+        }
         format!(
             "{SOUTHBOUND}--id=@host get Chassis {chassis} -- --if-exists set Port_Binding {port} chassis=@host"
         )
@@ -157,7 +164,7 @@ impl Tenant {
         let priority = random.random_range(98..102);
         let action = ["allow", "allow-related", "allow-stateless", "drop", "pass"].choose(random).unwrap();
 
-        let edit = match random.random_range(0..24) {
+        let edit = match random.random_range(0..28) {
             0 => format!("ls-copp-add copp{copp} n#"),
             1 => format!("lr-copp-add copp{copp} v#"),
             2 => "clear Logical_Switch n# copp -- clear Logical_Router v# copp".to_owned(),
@@ -170,7 +177,7 @@ impl Tenant {
             9 => format!("--may-exist lr-nat-add v# dnat_and_snat 192.0.2.1#{host} 10.1.#.{host}"),
             10 => "lr-nat-del v#".to_owned(),
             11 => format!("--may-exist qos-add wan to-lport 10# ip4 rate={priority}"),
-            12 => format!("--if-exists set Gateway_Chassis v#-wan-second priority={priority}"),
+            12 => format!("--if-exists set Gateway_Chassis v#-wan-chassis-n2 priority={priority}"),
             13 => format!("--if-exists set Logical_Switch_Port pod# enabled={}", copp == 0),
             14 => "--if-exists set Logical_Switch_Port wan-v# options:nat-addresses=router".to_owned(),
             15 => format!("set Logical_Switch_Port physical options:weir-gateways={host}"),
@@ -179,6 +186,10 @@ impl Tenant {
             18..21 => format!("--if-exists set ACL guard# action={action} log={}", host == 2),
             21 => format!("--may-exist --tier=1 acl-add wan to-lport 100 udp {action}"),
             22 => "acl-del wan to-lport 100 udp".to_owned(),
+            23 => format!("--may-exist {} meter-add log# drop {host} pktps", ["", "--fair"][copp]),
+            24 => format!("set Load_Balancer lb{balancer} options:add_route={}", copp == 0),
+            25 => "--may-exist --add-route lr-nat-add v# dnat 192.0.2.1#9 10.1.#.9".to_owned(),
+            26 => "--may-exist lr-lb-add v# lb0 -- --may-exist lr-lb-add v# lb1".to_owned(),
             _ => format!("set Load_Balancer lb{balancer} options:reject=true vips:\"10.96.0.9:80\"=\"\""),
         };
         format!("{} -- --may-exist ls-add n# -- {edit}", self.router())

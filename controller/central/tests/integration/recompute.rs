@@ -1,23 +1,17 @@
 //! After random changes, the running ovn-northd must have written what a new one writes. `WEIR_NORTHD_SEEDS` seeds are
 //! tried, from `WEIR_NORTHD_FIRST`.
 
-mod changes;
-mod tenants;
-
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use ovsdb::testing::real::Root;
 use rand::prelude::*;
 use rstest::rstest;
 use serde_json::Value;
+use test_support::northbound::{CHASSIS, Network, SOUTHBOUND, Tenant, delete_twins};
 
 use crate::harness::{Cluster, text};
-use changes::Network;
-use tenants::Tenant;
 
 const HOST: u8 = 1;
-/// Marks a command of `ovn-sbctl`.
-const SOUTHBOUND: &str = "southbound ";
 const COMPARISONS: usize = 6;
 /// The most datapaths that share a logical flow in the patched northd.
 const SHARD: usize = 512;
@@ -36,7 +30,7 @@ impl Ovn {
 
         let pid = std::fs::read_to_string(cluster.path(HOST, "ovn-northd.pid")).unwrap();
         let ovn = Self { cluster, northd: Pid::from_raw(pid.trim().parse().unwrap()) };
-        for (host, name) in tenants::CHASSIS.iter().enumerate() {
+        for (host, name) in CHASSIS.iter().enumerate() {
             ovn.run("ovn-sbctl", &format!("chassis-add {name} geneve 192.0.2.20{host}"));
         }
         ovn
@@ -111,7 +105,7 @@ fn a_recompute_changes_no_southbound_row() {
                 ovn.apply(&pass);
                 history.push(pass);
             }
-            ovn.apply(&[tenants::delete_twins()]);
+            ovn.apply(&[delete_twins()]);
 
             let differences = ovn.differences();
             assert!(differences.is_empty(), "seed {seed}: {}\nafter {history:#?}", differences.join("\n"));

@@ -1,10 +1,15 @@
 //! Random commands of `ovn-nbctl`. There are few names, so that one pass often changes a row twice or reuses its name.
 
+mod tenants;
+
 use std::collections::BTreeSet;
 
 use rand::prelude::*;
 
-use super::tenants::{self, Tenant};
+pub use self::tenants::{CHASSIS, Tenant, delete_twins};
+
+/// Marks a command of `ovn-sbctl`.
+pub const SOUTHBOUND: &str = "southbound ";
 
 const SWITCHES: u8 = 3;
 const PORTS: u8 = 9;
@@ -14,7 +19,7 @@ const SETS: [&str; 3] = ["first", "second", "g0_ip4"];
 
 /// The rows that exist.
 #[derive(Default)]
-pub(super) struct Network {
+pub struct Network {
     ports: BTreeSet<u8>,
     groups: BTreeSet<u8>,
     sets: BTreeSet<&'static str>,
@@ -23,7 +28,7 @@ pub(super) struct Network {
 
 impl Network {
     /// Switches on a router, each with a load balancer. The last load balancer is also on the router and the first switch.
-    pub(super) fn create(&mut self, random: &mut StdRng) -> String {
+    pub fn create(&mut self, random: &mut StdRng) -> String {
         let mut commands = vec!["lr-add router".to_owned()];
         for n in 0..SWITCHES {
             commands.push(format!(
@@ -40,7 +45,7 @@ impl Network {
     }
 
     /// The transactions of one pass.
-    pub(super) fn pass(&mut self, random: &mut StdRng) -> Vec<String> {
+    pub fn pass(&mut self, random: &mut StdRng) -> Vec<String> {
         let count = random.random_range(1..=6);
         std::iter::repeat_with(|| self.change(random)).flatten().take(count).collect()
     }
