@@ -4,13 +4,14 @@
 BENCH_NAME ?= Weir
 BENCH_COMMAND ?= target/release/kube-ovn-controller
 BENCH_RESULTS := docs/reference/performance
+BASELINE_FLAGS = $(if $(BASELINE),--baseline=$(BASELINE) --baseline-ovn=$(BASELINE_OVN))
 RIG = WEIR_OVS_ROOT="$$($(LAB) ovs-root)" WEIR_LAB_PROGRAM=$(LAB)
 
-.PHONY: bench bench-programs bench-controller bench-rows bench-northd bench-data-plane bench-dpdk bench-tenants bench-last-hop
+.PHONY: bench bench-programs bench-controller bench-rows bench-complete-tenants bench-northd bench-data-plane bench-dpdk bench-tenants bench-last-hop
 .PHONY: bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy
 .PHONY: bench-gateway bench-ovsdb
 
-bench: bench-controller bench-rows bench-northd bench-data-plane bench-dpdk bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb ## All benchmarks; rewrites the tables and plots of docs/reference/performance.md and tests/bench/README.md
+bench: bench-controller bench-rows bench-complete-tenants bench-northd bench-data-plane bench-dpdk bench-tenants bench-last-hop bench-nodes bench-webhook bench-density bench-flows bench-neighbors bench-scale bench-growth bench-cni bench-proxy bench-gateway bench-ovsdb ## All benchmarks; rewrites the tables and plots of docs/reference/performance.md and tests/bench/README.md
 
 bench-programs: $(LAB) tools
 	@tests/tools/bootstrap.sh bench
@@ -23,7 +24,10 @@ bench-controller: bench-programs ## A controller beside a null writer, on a real
 	@tests/tools/figures.sh controller target/release/controller-bench report $(BENCH_RESULTS)
 
 bench-rows: bench-programs ## What Weir's rows cost OVN in large clusters, beside an earlier release (BASELINE, BASELINE_OVN)
-	@$(RIG) tests/tools/figures.sh rows target/release/controller-bench rows $(if $(BASELINE),--baseline=$(BASELINE) --baseline-ovn=$(BASELINE_OVN)) -- $(BENCH_COMMAND)
+	@$(RIG) tests/tools/figures.sh rows target/release/controller-bench rows $(BASELINE_FLAGS) -- $(BENCH_COMMAND)
+
+bench-complete-tenants: bench-programs ## What one more of 2,000 tenants costs northd, and another tenant's revocations (BASELINE, BASELINE_OVN)
+	@$(RIG) tests/tools/figures.sh complete-tenants target/release/controller-bench rows --shapes=networks,routed $(BASELINE_FLAGS) -- $(BENCH_COMMAND)
 
 bench-northd: bench-programs ## ovn-northd's CPU time for one change, with and without its shortcuts
 	@$(RIG) tests/tools/figures.sh northd target/release/controller-bench rows --shapes=northd -- $(BENCH_COMMAND)

@@ -84,11 +84,19 @@ fn a_recompute_changes_no_flow() {
             pass.push(delete_twins());
 
             let changes = || pass.iter().for_each(|line| apply(&ovn, line));
-            if random.random() { chassis.in_one_pass(changes) } else { changes() }
+            if random.random() {
+                chassis.in_one_pass(changes)
+            } else {
+                changes()
+            }
             history.push(pass);
 
             if let Some(differences) = differences(&ovn, &chassis) {
-                assert!(differences.is_empty(), "seed {seed}: {}\nafter {history:#?}", differences.join("\n"));
+                assert!(
+                    differences.is_empty(),
+                    "seed {seed}: {}\nafter {history:#?}",
+                    differences.join("\n")
+                );
                 compared += 1;
             }
         }

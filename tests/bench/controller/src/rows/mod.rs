@@ -47,7 +47,7 @@ pub struct Options {
     #[arg(long, requires = "baseline")]
     baseline_ovn: Option<PathBuf>,
     /// The clusters to measure
-    #[arg(long, value_delimiter = ',', default_value = "cluster,pods,networks,routed,external,tunnels")]
+    #[arg(long, value_delimiter = ',', default_value = "cluster,pods,external,tunnels")]
     shapes: Vec<Shape>,
     /// The tenants of the shapes `networks` and `routed`
     #[arg(long, default_value_t = 2000)]
