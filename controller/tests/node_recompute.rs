@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use ovsdb::testing::real::Server;
 use rand::prelude::*;
-use test_support::northbound::{Network, SOUTHBOUND, Tenant, delete_twins};
+use test_support::northbound::{Network, SOUTHBOUND, Tenant, delete_twins, seeds};
 
 use crate::rig::chassis::Chassis;
 use crate::rig::ovn::Ovn;
@@ -67,10 +67,7 @@ fn differences(ovn: &Ovn<'_>, chassis: &Chassis) -> Option<Vec<String>> {
 
 #[test]
 fn a_recompute_changes_no_flow() {
-    let number = |name, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());
-    let first = number("WEIR_NORTHD_FIRST", 0);
-
-    for seed in first..first + number("WEIR_NORTHD_SEEDS", 2) {
+    for seed in seeds() {
         let (mut random, mut network) = (StdRng::seed_from_u64(seed), Network::default());
         let northbound = Server::northbound().unwrap();
         let ovn = Ovn::start(&northbound);

@@ -7,7 +7,7 @@ use ovsdb::testing::real::Root;
 use rand::prelude::*;
 use rstest::rstest;
 use serde_json::Value;
-use test_support::northbound::{CHASSIS, Network, SOUTHBOUND, Tenant, delete_twins};
+use test_support::northbound::{CHASSIS, Network, SOUTHBOUND, Tenant, delete_twins, seeds};
 
 use crate::harness::{Cluster, text};
 
@@ -85,10 +85,7 @@ fn is_patched() -> bool {
 
 #[test]
 fn a_recompute_changes_no_southbound_row() {
-    let number = |name, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());
-    let first = number("WEIR_NORTHD_FIRST", 0);
-
-    for seed in first..first + number("WEIR_NORTHD_SEEDS", 2) {
+    for seed in seeds() {
         let mut random = StdRng::seed_from_u64(seed);
         let ovn = Ovn::start(true);
         if seed % 10 == 9 {

@@ -3,6 +3,7 @@
 mod tenants;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use rand::prelude::*;
 
@@ -16,6 +17,13 @@ const PORTS: u8 = 9;
 const GROUPS: u8 = 4;
 /// The last name is also that of a set which northd generates for the group `g0`.
 const SETS: [&str; 3] = ["first", "second", "g0_ip4"];
+
+/// The seeds to try: `WEIR_NORTHD_SEEDS` of them, from `WEIR_NORTHD_FIRST`.
+pub fn seeds() -> Range<u64> {
+    let number = |name, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());
+    let first = number("WEIR_NORTHD_FIRST", 0);
+    first..first + number("WEIR_NORTHD_SEEDS", 2)
+}
 
 /// The rows that exist.
 #[derive(Default)]
