@@ -3,7 +3,7 @@
 image:
   repository: docker.io/weir/weir
   # Leave it empty if the repository already ends in a tag or digest.
-  tag: v0.4.0
+  tag: v0.5.0
   pullPolicy: IfNotPresent
   # Names of Secrets in the release's namespace. A gateway in another namespace needs copies of them there.
   pullSecrets: []

@@ -75,7 +75,7 @@ fn by_name(objects: Vec<Value>) -> BTreeMap<String, Value> {
 #[case::address_in_brackets(json!({"apiServer": {"host": "[fd00::9]"}, "image": {"repository": "[fd00::9]:5000/weir"}}))]
 #[case::port_in_the_host(json!({"apiServer": {"host": "api.example:6443", "port": 443}}))]
 #[case::digest_as_the_tag(json!({"image": {"repository": "localhost:5000/a/weir@sha256", "tag": "00ab"}}))]
-#[case::stt_with_another_image(json!({"image": {"tag": "v0.4.0-stable"}, "networking": {"tunnelType": "stt"}}))]
+#[case::stt_with_another_image(json!({"image": {"tag": "v0.5.0-stable"}, "networking": {"tunnelType": "stt"}}))]
 #[case::overridden_by_a_flag(json!({
     "networking": {"serviceCIDR": "10.16.0.0/16"}, "controller": {"extraArgs": ["--default-cidr=10.17.0.0/16"]},
 }))]

@@ -1,13 +1,12 @@
 //! Reads OVS's IPFIX messages.
 //!
-//! `netflow_parser` reads the templates. It refuses a record with an empty string, which all of OVS's have, so the few
-//! fields that matter are sliced out here.
+//! `netflow_parser` reads the templates. It would decode every field of a record, so the few that matter are sliced out here.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 
 use netflow_parser::variable_versions::ipfix::lookup::{IANAIPFixField as Field, IPFixField};
-use netflow_parser::variable_versions::ipfix::{FlowSetBody, TemplateField};
+use netflow_parser::variable_versions::ipfix::{FlowSetBody, TemplateField, TemplateRecord};
 use netflow_parser::{NetflowPacket, NetflowParser};
 
 const TEMPLATE_SET: u16 = 2;
@@ -68,12 +67,11 @@ impl Parser {
     fn learn(&mut self, message: &[u8]) {
         for packet in NetflowParser::default().parse_bytes(message).packets {
             let NetflowPacket::IPFix(message) = packet else { continue };
-            let templates = message.flowsets.into_iter().flat_map(|set| match set.body {
-                FlowSetBody::Template(template) => vec![template],
-                FlowSetBody::Templates(templates) => templates,
-                _ => Vec::new(),
-            });
-            self.0.extend(templates.map(|template| (template.template_id, template.fields)));
+            for set in message.flowsets {
+                let FlowSetBody::TemplateSet { records } = set.body else { continue };
+                let templates = records.iter().filter_map(TemplateRecord::definition);
+                self.0.extend(templates.map(|template| (template.template_id, template.fields.clone())));
+            }
         }
     }
 }

@@ -52,7 +52,7 @@ pub(crate) struct Options {
     /// YAML file with values of the Helm chart; may be repeated, and flags override it
     #[arg(long, value_name = "FILE")]
     values: Vec<PathBuf>,
-    /// Image of all pods [default: docker.io/weir/weir:v0.4.0]
+    /// Image of all pods [default: docker.io/weir/weir:v0.5.0]
     #[arg(long, value_name = "NAME")]
     image: Option<String>,
     /// OVS datapath type [default: system]

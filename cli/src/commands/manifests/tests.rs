@@ -121,7 +121,7 @@ fn workloads_hold_together() {
         let init = pod["initContainers"].as_array().into_iter().flatten();
         for container in pod["containers"].as_array().unwrap().iter().chain(init) {
             assert_eq!(container["imagePullPolicy"], "IfNotPresent");
-            assert_eq!(container["image"], "docker.io/weir/weir:v0.4.0");
+            assert_eq!(container["image"], "docker.io/weir/weir:v0.5.0");
             mounted.extend(
                 container["volumeMounts"].as_array().unwrap().iter().map(|m| m["name"].as_str().unwrap()),
             );
