@@ -19,6 +19,11 @@ E2E_FILES ?= @test @ci
 PARTS ?= features combined faults ipv4 ipv6 start kind k3s rke2 ha nodes overload upgrade migrate plugins platforms versions package kernel datapath meters ipvs ipsec wireguard kubeadm cilium ovn secondary kubevirt egress racks interconnection storage dpdk sriov
 # The default SUITEs are those of docs/reference/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol services affinity networking cyclonus1 cyclonus2 anp cnp
+# The longest parts in slices, each of which takes under an hour on the kernel's datapath.
+SLICES := $(foreach n,1 2 3 4 5 6,test-features-$(n)of6) $(foreach n,1 2,test-combined-$(n)of2 test-faults-$(n)of2)
+# `make qualify` runs these parts as they are: they bring their own kernel, or are about the userspace datapath.
+OWN_DATAPATH := kind kernel datapath meters ipvs ipsec wireguard kubeadm cilium dpdk sriov
+UNDER_UML = $(SLICES) $(addprefix test-,$(filter-out features combined faults $(OWN_DATAPATH),$(PARTS))) $(addprefix conformance-,$(SUITE)) $(SOAKS)
 # The daemon tests that depend on the datapath, for `make test-kernel`.
 KERNEL_FILES ?= kernel cleanup drift_ovs external_port limits limits_drift limits_node mtu ovn plug \
   plug_bypass plug_crash plug_kinds plug_prepared plug_repair process_traffic underlay underlay_gateway \
@@ -46,7 +51,7 @@ export CARGO_TERM_COLOR ?= never
 # An error's context says where it arose; a backtrace would bury it.
 export RUST_LIB_BACKTRACE ?= 0
 
-.PHONY: $(DISTRIBUTIONS) $(LIFECYCLE) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-uml test-sriov test-datapath test-meters test-ipvs test-ipsec test-wireguard test-kubeadm test-cilium build prepare basic-tools e2e-main ci lint-compiled lint-sources lint-tools check-unit doctests site list-parts qualify advisories
+.PHONY: $(DISTRIBUTIONS) $(LIFECYCLE) $(SLICES) test-extended test-features test-combined test-faults test-ipv4 test-ipv6 test-ovn test-uml test-sriov test-datapath test-meters test-ipvs test-ipsec test-wireguard test-kubeadm test-cilium build prepare basic-tools e2e-main ci lint-compiled lint-sources lint-tools check-unit doctests site list-parts qualify advisories
 .PHONY: release image image-dpdk help kind kind-down lab lab-down check test lint unit e2e test-kernel conformance fuzz tools shim shim-arm64 generate clean bootstrap ui-tools
 
 help: ## List the tasks
@@ -117,7 +122,7 @@ list-parts:
 	@echo $(addprefix test-,$(PARTS))
 
 qualify: ## Run every test, conformance suite and soak-cluster, or ONLY some, and record the results; resumes. See docs/design/releasing.md
-	@tests/tools/qualify.sh 'ci $(addprefix test-,$(PARTS)) $(addprefix conformance-,$(SUITE)) $(SOAKS)' '$(patsubst test,ci,$(ONLY))'
+	@tests/tools/qualify.sh 'ci $(addprefix test-,$(OWN_DATAPATH)) $(addprefix uml-,$(UNDER_UML))' '$(patsubst test,ci,$(ONLY))'
 
 advisories: bootstrap ## Check the dependencies against the RustSec database; needs the internet
 	@tests/tools/check-deps.sh advisories
@@ -187,6 +192,9 @@ e2e-main: $(LAB)
 test-features test-combined test-faults: test-%: $(LAB) tools
 	@tests/tools/e2e.sh $(LAB) $(E2E_LAB) dual @$*
 
+$(SLICES): test-%: $(LAB) tools
+	@SLICE=$(lastword $(subst -, ,$*)) tests/tools/e2e.sh $(LAB) $(E2E_LAB) dual @$(firstword $(subst -, ,$*))
+
 test-ipv4 test-ipv6: test-%: $(LAB) tools
 	@tests/tools/e2e.sh $(LAB) $(E2E_LAB)-$* $* @family
 
@@ -241,6 +249,9 @@ test-sriov: $(LAB) tools
 conformance: $(LAB) tools ## Outside suites (SUITE=network, netpol, services, affinity, networking, cyclonus1, cyclonus2, anp, cnp) or all of Weir's (SUITE=dual, ipv4, ipv6)
 	@for suite in $(SUITE); do \
 	  echo "== end-to-end tests, $$suite"; tests/tools/e2e.sh $(LAB) $(E2E_LAB)-$$suite $$suite || exit 1; done
+
+conformance-%:
+	@$(MAKE) --no-print-directory conformance SUITE=$*
 
 include tests/bench.mk tests/soak.mk
 

@@ -2,7 +2,8 @@
 # Runs end-to-end tests on the lab WEIR_E2E_LAB, in a random order that SEED repeats.
 # usage: e2e-tests.sh [@PART | MODULE | MODULE::PREFIX]...
 #
-# tests/e2e/plan.txt assigns tests to parts. Without arguments, all tests run.
+# tests/e2e/plan.txt assigns tests to parts. Without arguments, all tests run. SLICE=2of6 runs the second of every
+# six selected tests.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 seed=${SEED:-$RANDOM}
@@ -14,8 +15,8 @@ tests/tools/nextest.sh list --workspace --test integration --list-type binaries-
 nextest() { tests/tools/nextest.sh "$1" --binaries-metadata "$work/binaries.json" --profile lab "${@:2}"; }
 
 # Writes "MODE TEST" for each selected test.
-nextest list --message-format oneline | awk -v seed="$seed" -v wanted="$*" '
-  BEGIN { srand(seed); count = split(wanted, want) }
+nextest list --message-format oneline | awk -v seed="$seed" -v wanted="$*" -v slice="${SLICE:-1of1}" '
+  BEGIN { srand(seed); count = split(wanted, want); split(slice, share, "of") }
   NR == FNR { if (NF && !/^#/) { prefix[++rows] = $1; mode[rows] = $2; $1 = $2 = ""; parts[rows] = $0 " " } next }
   {
     for (row = 1; row <= rows && index($2, prefix[row]) != 1; row++);
@@ -27,7 +28,7 @@ nextest list --message-format oneline | awk -v seed="$seed" -v wanted="$*" '
       name = want[i] ~ /::/ ? want[i] : want[i] "::"
       if (want[i] ~ /^@/ ? index(parts[row], " " substr(want[i], 2) " ") : index($2, name) == 1) selected = used[i] = 1
     }
-    if (selected) print rand(), mode[row], $2
+    if (selected && seen++ % share[2] == share[1] - 1) print rand(), mode[row], $2
   }
   END {
     for (i in want) if (!used[i]) { print "e2e: no test matches " want[i] >"/dev/stderr"; failed = 1 }

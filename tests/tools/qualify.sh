@@ -2,7 +2,7 @@
 # Runs the parts that have not passed on the present sources, and records each result in tests/qualification.md.
 # usage: qualify.sh "ALL PARTS" ["SELECTED PARTS"]
 #
-# A part is a target of make, or conformance-SUITE. Selected parts run even if they have passed.
+# A part is a target of make. Selected parts run even if they have passed.
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit
 read -ra all <<<"$1"
@@ -39,11 +39,9 @@ parts=("${selected[@]}")
 [ ${#parts[@]} != 0 ] || parts=("${all[@]}")
 for part in "${parts[@]}"; do
   if [ ${#selected[@]} = 0 ] && has_passed "$part"; then continue; fi
-  target=("$part")
-  [[ $part != conformance-* ]] || target=(conformance "SUITE=${part#conformance-}")
   echo "== $part, logged to target/qualify/$part.log"
   start=$SECONDS result=passed
-  make --no-print-directory "${target[@]}" >"target/qualify/$part.log" 2>&1 || { status=1 result=failed; }
+  make --no-print-directory "$part" >"target/qualify/$part.log" 2>&1 || { status=1 result=failed; }
   record "$part" "| \`$part\` | $result | \`$commit\` | $(date -u +%F) | $(((SECONDS - start + 59) / 60)) |"
   echo "== $part $result"
 done
