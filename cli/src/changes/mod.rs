@@ -51,6 +51,7 @@ const CHECKS: &[fn(&Snapshot) -> Change] = &[
     nodes::private_subnets,
     nodes::underlay_policies,
     nodes::client_addresses,
+    nodes::source_range_families,
     nodes::ipvs_clients,
     dns::outside_names,
     dns::vpc_dns,

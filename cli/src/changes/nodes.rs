@@ -101,6 +101,22 @@ pub(super) fn client_addresses(cluster: &Snapshot) -> Change {
     }
 }
 
+pub(super) fn source_range_families(cluster: &Snapshot) -> Change {
+    let lacks_a_family = |service: &&Value| {
+        let is_ipv6 = |text: &Value| text.as_str().is_some_and(|text| text.contains(':'));
+        let ranges = items(&service["spec"]["loadBalancerSourceRanges"]);
+        let has_range = |ip: &Value| ranges.iter().any(|range| is_ipv6(range) == is_ipv6(ip));
+        !ranges.is_empty() && !items(&service["spec"]["clusterIPs"]).iter().all(has_range)
+    };
+
+    Change {
+        name: "source-range-families",
+        consequence: "these Services have loadBalancerSourceRanges of one family, and will close their address of the other",
+        remedy: "add a range of each family",
+        objects: names(cluster.all("Service").filter(lacks_a_family)),
+    }
+}
+
 pub(super) fn ipvs_clients(cluster: &Snapshot) -> Change {
     // Some distributions keep kube-proxy's mode where no API shows it.
     let settings =

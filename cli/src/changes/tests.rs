@@ -183,6 +183,11 @@ fn a_cluster_that_relies_on_nothing_passes() {
     "client-addresses NetworkPolicy/shop/web",
     "{kind: Service, metadata: {name: web, namespace: shop}, spec: {externalTrafficPolicy: Cluster}}"
 )]
+#[case::source_ranges(
+    "{kind: Service, metadata: {name: web, namespace: shop}, spec: {clusterIPs: [10.96.0.9, 'fd00::9'], loadBalancerSourceRanges: [192.0.2.0/24]}}",
+    "source-range-families Service/shop/web",
+    "{kind: Service, metadata: {name: web, namespace: shop}, spec: {loadBalancerSourceRanges: [192.0.2.0/24, '::/0']}}"
+)]
 #[case::ipvs(
     "{kind: ConfigMap, metadata: {name: kube-proxy, namespace: kube-system}, data: {config.conf: 'mode: ipvs'}}",
     "ipvs-clients Service/team/app",

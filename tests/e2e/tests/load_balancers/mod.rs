@@ -83,7 +83,14 @@ fn a_service_gets_addresses_that_the_outside_host_reaches(cluster: &Cluster) -> 
     let allowed = outside::addresses(&cluster.lab)
         .into_iter()
         .map(|ip| format!("{ip}/{}", if ip.is_ipv4() { 32 } else { 128 }));
-    edit(json!({"loadBalancerSourceRanges": Vec::from_iter(allowed)}))?;
+    let allowed = Vec::from_iter(allowed);
+    for range in &allowed {
+        let (open, closed): (Vec<_>, Vec<_>) = ips.iter().partition(|ip| ip.is_ipv6() == range.contains(':'));
+        edit(json!({"loadBalancerSourceRanges": [range]}))?;
+        expect_page(cluster, &Source::Outside, &open, &web.name)?;
+        blocked(cluster, &Source::Outside, &closed, 80)?;
+    }
+    edit(json!({"loadBalancerSourceRanges": allowed}))?;
     expect_page(cluster, &Source::Outside, &ips, &web.name)?;
 
     let last = last_address(cluster)?;

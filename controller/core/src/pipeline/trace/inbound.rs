@@ -144,10 +144,6 @@ impl<'a> Tracer<'a> {
     fn check_source_ranges(&mut self, service: &Service, entry: Entry, packet: &Packet) -> Step {
         let (name, ranges) = (full_name(&service.meta), &service.spec.source_ranges);
         if entry == Entry::LoadBalancer && !ranges.is_empty() && !includes(ranges.iter(), packet.from) {
-            if ranges.iter().all(|range| range.contains(':') != packet.from.is_ipv6()) {
-                let warning = "kube-proxy admits all outside clients of a family that has no range; add one";
-                self.report.warnings.push(warning.into());
-            }
             let detail = format!("loadBalancerSourceRanges does not include {}", packet.from);
             return self.stop("dropped", Hop::new("Service", &name, detail));
         }

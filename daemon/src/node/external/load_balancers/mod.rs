@@ -4,6 +4,9 @@
 //! with BGP the router would send them back. Any other node leads its pods to a Service with
 //! `externalTrafficPolicy: Local`, since kube-proxy does that only for pods in its `clusterCIDR`.
 //!
+//! kube-proxy also admits every client of a family in which a Service has none of its `loadBalancerSourceRanges`. All
+//! nodes close those addresses, whichever program has assigned them.
+//!
 //! The rules are in the nftables table `inet weir-load-balancers`.
 
 mod rules;

@@ -46,6 +46,30 @@ impl Detour {
     }
 }
 
+/// A port of a LoadBalancer address whose Service has `loadBalancerSourceRanges`, but none of the address's family.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct ClosedPort {
+    address: IpAddr,
+    protocol: Protocol,
+    port: u16,
+}
+
+impl ClosedPort {
+    fn of(service: &ProxiedService) -> impl Iterator<Item = Self> {
+        let is_closed = |ip: &&IpAddr| {
+            like(&service.cluster_ips, **ip).is_some()
+                && source_ranges(service, **ip).is_some_and(|ranges| ranges.is_empty())
+        };
+        service.ingress_ips.iter().filter(is_closed).flat_map(|&address| {
+            service.ports.iter().map(move |port| Self { address, protocol: port.protocol, port: port.number })
+        })
+    }
+
+    fn element(&self) -> String {
+        format!("{} . {} . {}", self.address, self.protocol.name(), self.port)
+    }
+}
+
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Rules {
     /// The node's InternalIPs, which answer the pings.
@@ -53,6 +77,7 @@ pub(super) struct Rules {
     /// The addresses that this node announces, or stands by for.
     announced: BTreeSet<IpAddr>,
     detours: BTreeSet<Detour>,
+    closed: BTreeSet<ClosedPort>,
 }
 
 impl Rules {
@@ -75,8 +100,9 @@ impl Rules {
             }
         }
 
-        for service in services.filter(|service| service.external_local) {
-            for ip in &service.ingress_ips {
+        for service in services {
+            rules.closed.extend(ClosedPort::of(service));
+            for ip in service.ingress_ips.iter().filter(|_| service.external_local) {
                 let Some(announcer) = announcers.get(ip) else { continue };
                 rules.detours.extend(detours(service, *ip, *announcer));
             }
@@ -85,7 +111,7 @@ impl Rules {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.announced.is_empty() && self.detours.is_empty()
+        self.announced.is_empty() && self.detours.is_empty() && self.closed.is_empty()
     }
 
     /// The detours of UDP that the other rules lack.
@@ -97,7 +123,8 @@ impl Rules {
             .collect()
     }
 
-    /// Its chains run after those of kube-proxy and its replacement. With IPVS the addresses are local, and need no rules.
+    /// All chains but `closed` run after those of kube-proxy and its replacement. With IPVS the addresses are local, and
+    /// need only that one.
     pub(super) fn script(&self) -> String {
         let mut sets = String::new();
         let mut pings = String::new();
@@ -117,10 +144,11 @@ impl Rules {
         }
         let detours: String = self.detours.iter().map(Detour::rule).collect();
         let jumps = self.jumps_to_detours();
+        let closed = self.closed_chain();
 
         // A packet that is not new may belong to a connection that a reset would end.
         TABLE.script(&format!(
-            "{sets}\
+            "{sets}{closed}\
              chain from-pods {{\n{detours}}}\n\
              chain refuse {{\nct state != new drop\nmeta l4proto tcp reject with tcp reset\nreject\n}}\n\
              chain nat-prerouting {{\ntype nat hook prerouting priority -90\n{pings}{jumps}}}\n\
@@ -128,6 +156,24 @@ impl Rules {
              chain forward {{\ntype filter hook forward priority 10\n{refusals}}}\n\
              chain output {{\ntype filter hook output priority 10\n{refusals}}}\n"
         ))
+    }
+
+    /// It runs before any proxy translates the address. Every packet passes it, so it exists only when it has a rule.
+    fn closed_chain(&self) -> String {
+        if self.closed.is_empty() {
+            return String::new();
+        }
+
+        let mut drops = String::new();
+        for ip in ["ip", "ip6"] {
+            let ports = self.closed.iter().filter(|it| family(it.address) == ip);
+            let elements: Vec<_> = ports.map(ClosedPort::element).collect();
+            if !elements.is_empty() {
+                let destination = format!("{ip} daddr . meta l4proto . th dport {{ {} }}", list(&elements));
+                drops += &format!("{destination} ct direction original drop\n");
+            }
+        }
+        format!("chain closed {{\ntype filter hook prerouting priority -150\n{drops}}}\n")
     }
 
     /// Connections to other addresses skip the list of detours.
@@ -146,11 +192,15 @@ impl Rules {
     }
 }
 
+/// A Service's `loadBalancerSourceRanges` of an address's family, if it has any at all.
+fn source_ranges(service: &ProxiedService, ip: IpAddr) -> Option<Vec<IpNet>> {
+    let ranges = service.source_ranges.as_deref()?;
+    let of_family = ranges.iter().copied().filter(|net| net.addr().is_ipv4() == ip.is_ipv4());
+    Some(IpNet::aggregate(&of_family.collect()))
+}
+
 fn detours(service: &ProxiedService, ip: IpAddr, announcer: IpAddr) -> Vec<Detour> {
-    let sources = service.source_ranges.as_deref().map(|ranges| {
-        let of_family = ranges.iter().copied().filter(|net| net.addr().is_ipv4() == ip.is_ipv4());
-        IpNet::aggregate(&of_family.collect())
-    });
+    let sources = source_ranges(service, ip);
     if sources.as_ref().is_some_and(Vec::is_empty) {
         return Vec::new();
     }
@@ -194,7 +244,10 @@ mod tests {
         };
         let mut service = json!({
             "metadata": { "name": "web", "namespace": "shop" },
-            "spec": { "type": "LoadBalancer", "externalTrafficPolicy": "Local", "ports": [{ "port": 80, "nodePort": 30080 }] },
+            "spec": {
+                "type": "LoadBalancer", "externalTrafficPolicy": "Local", "clusterIPs": ["10.96.0.9"],
+                "ports": [{ "port": 80, "nodePort": 30080 }],
+            },
             "status": { "loadBalancer": { "ingress": [{ "ip": "192.0.2.100" }, { "ip": "203.0.113.9" }] } },
         });
         for (field, value) in changes.as_object().unwrap() {
@@ -229,7 +282,22 @@ mod tests {
             with(&["10.0.0.0/8", "10.1.0.0/16", "fd00::/8"])
                 .contains("dport 80 ip saddr { 10.0.0.0/8 } meta")
         );
-        assert_eq!(with(&["fd00::/8"]), "");
-        assert_eq!(with(&["everyone"]), "");
+        for unusable in ["fd00::/8", "everyone"] {
+            assert!(!with(&[unusable]).contains("30080"), "{unusable}");
+        }
+    }
+
+    #[test]
+    fn a_family_without_a_source_range_is_closed_whoever_announces_its_address() {
+        let with = |range: &str, cluster_ip: &str| {
+            script(&[], json!({ "loadBalancerSourceRanges": [range], "clusterIPs": [cluster_ip] }))
+        };
+
+        let closed = with("fd00::/8", "10.96.0.9");
+        let drop = "{ 192.0.2.100 . tcp . 80, 203.0.113.9 . tcp . 80 } ct direction original drop";
+        assert!(closed.contains(drop), "{closed}");
+
+        assert_eq!(with("10.0.0.0/8", "10.96.0.9"), "");
+        assert_eq!(with("fd00::/8", "fd00:96::9"), "", "no proxy serves those addresses");
     }
 }
