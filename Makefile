@@ -19,7 +19,7 @@ E2E_FILES ?= @test @ci
 PARTS ?= features combined faults ipv4 ipv6 start kind k3s rke2 ha nodes overload upgrade migrate plugins platforms versions package kernel datapath meters ipvs ipsec wireguard kubeadm cilium ovn secondary kubevirt egress racks interconnection storage dpdk sriov
 # The default SUITEs are those of docs/reference/conformance.md; dual, ipv4 and ipv6 are Weir's, on a lab of that family.
 SUITE ?= network netpol services affinity networking cyclonus1 cyclonus2 anp cnp
-# The longest parts in slices, each of which takes under an hour on the kernel's datapath.
+# The longest parts in slices, so that the qualification can resume within them.
 SLICES := $(foreach n,1 2 3 4 5 6,test-features-$(n)of6) $(foreach n,1 2,test-combined-$(n)of2 test-faults-$(n)of2)
 # `make qualify` runs these parts as they are: they bring their own kernel, or are about the userspace datapath.
 OWN_DATAPATH := kind kernel datapath meters ipvs ipsec wireguard kubeadm cilium dpdk sriov
