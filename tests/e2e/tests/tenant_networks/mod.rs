@@ -60,10 +60,14 @@ impl<'a> Tenant<'a> {
         capture_with_input(kubectl.args(line.split(' ')), input.as_bytes())
     }
 
+    /// Repeats a dry run until it is refused, since the webhook allows what it cannot check in time.
     fn refused(&self, line: &str, input: &str, words: &str) -> Result<()> {
-        let Err(error) = self.run(line, input) else { bail!("{} may {line} {input}", self.name) };
-        ensure!(format!("{error:#}").contains(words), "{error:#}");
-        Ok(())
+        eventually("a refusal", || {
+            let answer = self.run(&format!("{line} --dry-run=server"), input);
+            let Err(error) = answer else { bail!("{} may {line} {input}", self.name) };
+            ensure!(format!("{error:#}").contains(words), "{error:#}");
+            Ok(())
+        })
     }
 
     /// Writes what the webhook may refuse, as the tenant can while no controller runs.

@@ -283,7 +283,8 @@ mod tests {
                 .contains("dport 80 ip saddr { 10.0.0.0/8 } meta")
         );
         for unusable in ["fd00::/8", "everyone"] {
-            assert!(!with(&[unusable]).contains("30080"), "{unusable}");
+            let script = with(&[unusable]);
+            assert!(script.contains("chain from-pods {\n}") && script.contains("chain closed"), "{script}");
         }
     }
 
