@@ -15,7 +15,7 @@ use lab::install::Options;
 use lab::plan::Family;
 use lab::progress::{Look, step, wait_for};
 use lab::state::Node;
-use lab::{api, demo, netns, node};
+use lab::{api, demo, netns, node, uml};
 use serde_json::json;
 
 const FILES: [&str; 2] = ["system-id.conf", "conf.db"];
@@ -34,8 +34,12 @@ fn disk(cluster: &Cluster, node: &Node) -> Result<Disk> {
 fn boot_with(cluster: &Cluster, node: &Node, files: &[(&str, Vec<u8>)]) -> Result<()> {
     let (lab, folder) = (&cluster.lab, folder(cluster, node));
     node::stop(lab, node, true)?;
-    netns::remove_node(&lab.plan, &node.name, node.number)?;
-    netns::add_node(&lab.plan, &node.name, node.number)?;
+    // Under User-Mode Linux, every stop replaces the NICs.
+    if !uml::is_inside() {
+        netns::remove_node(&lab.plan, &node.name, node.number)?;
+        netns::add_node(&lab.plan, &node.name, node.number)?;
+    }
+
     lab::cache::remove(&folder)?;
     fs::create_dir_all(&folder)?;
     files.iter().try_for_each(|(name, content)| fs::write(folder.join(name), content))?;
