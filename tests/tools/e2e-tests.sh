@@ -52,7 +52,8 @@ mapfile -t modes < <(awk '!seen[$1]++ { print $1 }' "$work/tests")
 for mode in "${modes[@]}"; do
   mapfile -t tests < <(sed -n "s/^$mode //p" "$work/tests")
   (
-    [ "$mode" = alone ] || export WEIR_E2E_SHARED=1 NEXTEST_TEST_THREADS=5
+    # A queued test and two others keep two CPUs busy. More would finish no sooner, and only lengthen each wait.
+    [ "$mode" = alone ] || export WEIR_E2E_SHARED=1 NEXTEST_TEST_THREADS=4
     nextest run --tool-config-file "order:$work/order.toml" -- --exact "${tests[@]}"
   ) || status=$?
 done
