@@ -15,7 +15,7 @@ use lab::install::Options;
 use lab::plan::Family;
 use lab::progress::{Look, step, wait_for};
 use lab::state::Node;
-use lab::{api, demo, netns, node, uml};
+use lab::{api, demo, netns, node};
 use serde_json::json;
 
 const FILES: [&str; 2] = ["system-id.conf", "conf.db"];
@@ -34,11 +34,7 @@ fn disk(cluster: &Cluster, node: &Node) -> Result<Disk> {
 fn boot_with(cluster: &Cluster, node: &Node, files: &[(&str, Vec<u8>)]) -> Result<()> {
     let (lab, folder) = (&cluster.lab, folder(cluster, node));
     node::stop(lab, node, true)?;
-    // Under User-Mode Linux, every stop replaces the NICs.
-    if !uml::is_inside() {
-        netns::remove_node(&lab.plan, &node.name, node.number)?;
-        netns::add_node(&lab.plan, &node.name, node.number)?;
-    }
+    node::replace_nics(lab, node)?;
 
     lab::cache::remove(&folder)?;
     fs::create_dir_all(&folder)?;
@@ -106,6 +102,8 @@ fn every_incarnation_of_a_node_networks_pods() -> Result<()> {
         boot_with(cluster, &worker, &[])?;
         assert_networks_pods(cluster, &worker, "reinstalled")?;
 
+        // A controller needs the members' label. The databases tolerate the taint, and stay where they are.
+        cluster.kubectl(&["label", "node", "n2", "kube-ovn/role=master"])?;
         cluster.kubectl(&["taint", "node", "n1", "test:NoExecute"])?;
         wait_controller_on(cluster, "n2")?;
         cluster.kubectl(&["taint", "node", "n1", "test-"])?;

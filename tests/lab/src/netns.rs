@@ -86,7 +86,7 @@ pub fn build(plan: &Plan) -> Result<()> {
 }
 
 /// Makes a node's namespace with its NICs.
-pub fn add_node(plan: &Plan, node: &str, number: u8) -> Result<()> {
+pub(crate) fn add_node(plan: &Plan, node: &str, number: u8) -> Result<()> {
     run("ip", ["netns", "add", &plan.netns(node)])?;
     attach(plan, node, &format!("n{number}"), crate::plan::HOST_NODES + number, &Net::ALL)
 }

@@ -245,11 +245,13 @@ pub fn stop(lab: &Lab, node: &Node, power: bool) -> Result<()> {
     cgroup::remove(&group)?;
 
     // Other kernels give a node the same boot ID again, so its links must be as it left them.
-    if uml::is_inside() {
-        netns::power_off(&lab.plan, node)?;
-        fs::write(lab.node_dir(node).join(POWERED_OFF), "")?;
-    }
-    Ok(())
+    if uml::is_inside() { replace_nics(lab, node) } else { Ok(()) }
+}
+
+/// Gives a stopped node an empty network namespace with new NICs, which its next start configures.
+pub fn replace_nics(lab: &Lab, node: &Node) -> Result<()> {
+    netns::power_off(&lab.plan, node)?;
+    Ok(fs::write(lab.node_dir(node).join(POWERED_OFF), "")?)
 }
 
 /// Stops and removes a node: its Node object, its folder, its namespace.
