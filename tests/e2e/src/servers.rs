@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use lab::checks::probe::{self, PodView, Source};
 use lab::progress::{Look, at_once, wait_for};
 use serde_json::{Value, json};
@@ -24,6 +24,16 @@ exec httpd -f -p 8080"#;
 /// Retries a check until it passes.
 pub fn eventually<T>(what: &str, mut check: impl FnMut() -> Result<T>) -> Result<T> {
     wait_for(what, Duration::from_secs(45), || check().map(Look::Ready))
+}
+
+/// Repeats a request until it is refused with these words, since the webhook allows what it cannot check in time.
+/// Returns the whole message.
+pub fn expect_refusal<T>(words: &str, mut request: impl FnMut() -> Result<T>) -> Result<String> {
+    eventually(&format!("a refusal that says {words:?}"), || {
+        let message = format!("{:#}", request().err().context("the request was accepted")?);
+        ensure!(message.contains(words), "{message}");
+        Ok(message)
+    })
 }
 
 /// The manifest of a server. The label `app` is the name up to its first dash.

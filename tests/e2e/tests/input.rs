@@ -1,8 +1,8 @@
 //! What the API server makes of typos and of unusual spelling, without kubectl's strict validation.
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use e2e::cluster::Cluster;
-use e2e::servers::eventually;
+use e2e::servers::expect_refusal;
 use e2e::{apply, cluster_test};
 
 /// A kind, a spec, and words of the refusal.
@@ -56,23 +56,19 @@ fn dry_run(cluster: &Cluster, kind: &str, name: &str, spec: &str) -> Result<Stri
     cluster.kubectl(&["create", "--validate=false", "--dry-run=server", "-f", &file.path().to_string_lossy()])
 }
 
-/// Repeats the request, since the webhook allows what it cannot check in time.
-fn expect_refusal(request: impl Fn() -> Result<String>, case: &str, words: &str) -> Result<()> {
-    eventually("a refusal", || {
-        let Err(error) = request() else { bail!("{case} was accepted") };
-        let message = format!("{error:#}");
-        ensure!(message.contains(words) && !message.contains('^'), "{case}: {message}");
-        Ok(())
-    })
+fn expect_plain_refusal(words: &str, request: impl Fn() -> Result<String>) -> Result<()> {
+    let message = expect_refusal(words, request)?;
+    ensure!(!message.contains('^'), "the message has a regular expression: {message}");
+    Ok(())
 }
 
 #[apply(cluster_test)]
 fn typos_are_refused_in_plain_words(cluster: &Cluster) -> Result<()> {
     for case in REFUSED.lines() {
         let [kind, spec, words] = Vec::from_iter(case.split(" | "))[..] else { bail!("malformed: {case}") };
-        expect_refusal(|| dry_run(cluster, kind, "input", spec), case, words)?;
+        expect_plain_refusal(words, || dry_run(cluster, kind, "input", spec)).context(case)?;
     }
-    expect_refusal(|| dry_run(cluster, "Subnet", "1st", "{}"), "Subnet 1st", "must not start with a digit")
+    expect_plain_refusal("must not start with a digit", || dry_run(cluster, "Subnet", "1st", "{}"))
 }
 
 #[apply(cluster_test)]

@@ -9,7 +9,7 @@ use e2e::databases::ko;
 use e2e::load_balancer::expect_warning;
 use e2e::manifest::Manifest;
 use e2e::network::Made;
-use e2e::servers::{self, eventually};
+use e2e::servers::{self, eventually, expect_refusal};
 use e2e::sockets::{Conversation, Host};
 use e2e::workload::Namespace;
 use e2e::{apply, cluster_test};
@@ -69,13 +69,10 @@ fn known_addresses_are_refused(cluster: &Cluster) -> Result<()> {
 
 #[apply(cluster_test)]
 fn the_webhook_refuses_known_addresses(cluster: &Cluster) -> Result<()> {
-    typos(cluster).iter().try_for_each(|(cidr, words)| {
-        eventually("the webhook's refusal", || {
-            let error = Manifest::apply(cluster, &subnet(cidr)).err().context("it was admitted")?;
-            ensure!(format!("{error:#}").contains(words), "{error:#}");
-            Ok(())
-        })
-    })
+    for (cidr, words) in typos(cluster) {
+        expect_refusal(&words, || Manifest::apply(cluster, &subnet(&cidr)))?;
+    }
+    Ok(())
 }
 
 /// Relays connections until the test's process ends.

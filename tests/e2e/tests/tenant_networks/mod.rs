@@ -5,7 +5,7 @@ mod neighbors;
 
 use std::net::IpAddr;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use e2e::cluster::Cluster;
 use e2e::databases::ko;
 use e2e::load_balancer::{
@@ -13,7 +13,7 @@ use e2e::load_balancer::{
 };
 use e2e::manifest::Manifest;
 use e2e::network::{reaches, seen_as};
-use e2e::servers::{blocked, eventually};
+use e2e::servers::{blocked, eventually, expect_refusal};
 use e2e::sockets::Host;
 use e2e::{apply, cluster_test};
 use lab::checks::example::{self, ready_pod};
@@ -60,14 +60,9 @@ impl<'a> Tenant<'a> {
         capture_with_input(kubectl.args(line.split(' ')), input.as_bytes())
     }
 
-    /// Repeats a dry run until it is refused, since the webhook allows what it cannot check in time.
     fn refused(&self, line: &str, input: &str, words: &str) -> Result<()> {
-        eventually("a refusal", || {
-            let answer = self.run(&format!("{line} --dry-run=server"), input);
-            let Err(error) = answer else { bail!("{} may {line} {input}", self.name) };
-            ensure!(format!("{error:#}").contains(words), "{error:#}");
-            Ok(())
-        })
+        let refusal = expect_refusal(words, || self.run(&format!("{line} --dry-run=server"), input));
+        refusal.map(drop).with_context(|| format!("as {}: {line} {input}", self.name))
     }
 
     /// Writes what the webhook may refuse, as the tenant can while no controller runs.
