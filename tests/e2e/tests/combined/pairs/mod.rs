@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use self::table::Feature::*;
 use self::table::{ACL_PORT, POLICY_PORT, Row};
-use super::{PORT, PORTS, Pod, Undo, create, external, has_event, kubectl, lan, patch, shows, start, uplink};
+use super::{PORT, PORTS, Pod, Undo, create, external, kubectl, lan, patch, shows, start, uplink};
 
 /// What is added to a port for its hostPort, and for its NodePorts under the policies Local and Cluster.
 const HOST: u16 = 10_000;
@@ -208,9 +208,6 @@ impl<'a> Scene<'a> {
         }
         if row.on_vlan() && row.has(Centralized) {
             says("subnet/paired", "gatewayType has no effect")?;
-        }
-        if row.on_vlan() && row.has(Policy) {
-            has_event(self.cluster, "subject", "ingress rules do not apply")?;
         }
         Ok(())
     }

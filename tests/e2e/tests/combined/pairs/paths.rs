@@ -41,18 +41,8 @@ fn paths<'a>(scene: &'a Scene<'_>, row: Row, v4: bool) -> Result<Vec<Path<'a>>> 
     let mut pods = vec![
         (&siblings[0], Client::Allowed, true, true),
         (&siblings[1], Client::Allowed, true, true),
-        (
-            &others[0],
-            if routed { Client::OtherSubnet } else { Client::OwnNode },
-            routed && !row.has(Private),
-            routed,
-        ),
-        (
-            &others[1],
-            if routed { Client::OtherSubnet } else { Client::Allowed },
-            routed && !row.has(Private),
-            routed,
-        ),
+        (&others[0], Client::OtherSubnet, routed && !row.has(Private), routed),
+        (&others[1], Client::OtherSubnet, routed && !row.has(Private), routed),
     ];
     let mut paths: Vec<_> = pods
         .iter()
@@ -83,9 +73,8 @@ fn paths<'a>(scene: &'a Scene<'_>, row: Row, v4: bool) -> Result<Vec<Path<'a>>> 
         None => n1,
     };
     paths.push(outbound(outside_address(scene.cluster, v4)?, true, Some(format!("out {source}"))));
-    let through_n1 = if row.on_vlan() { Client::OwnNode } else { Client::Allowed };
     for from in [outside, lan_host] {
-        paths.extend([HOST, LOCAL].map(|offset| inbound(from, None, n1, offset, through_n1)));
+        paths.extend([HOST, LOCAL].map(|offset| inbound(from, None, n1, offset, Client::Allowed)));
         paths.push(inbound(from, None, n2, CLUSTER, Client::Allowed));
         paths.push(Path {
             from,

@@ -75,9 +75,8 @@ pub(super) fn assert_every_pair_has_a_row() {
 pub(super) enum Client {
     /// In the subnet or in its `allowSubnets`, or a node.
     Allowed,
+    /// In another subnet, even if a node masquerades it.
     OtherSubnet,
-    /// It has the address of the pod's own node.
-    OwnNode,
     /// No route connects it with the pod.
     Unrouted,
 }
@@ -101,7 +100,7 @@ impl Row {
         match client {
             Client::Unrouted => false,
             _ if self.has(Group) => port != GROUP_PORT,
-            _ if self.has(Policy) => port != POLICY_PORT || client == Client::OwnNode,
+            _ if self.has(Policy) => port != POLICY_PORT,
             _ if self.has(Acl) && port == ACL_PORT => false,
             _ => !self.has(Private) || client != Client::OtherSubnet,
         }
