@@ -82,7 +82,7 @@ fn raw_frames_and_a_flood_of_queries_leave_a_neighbor_alone(cluster: &Cluster) -
             Ok(())
         })?;
         let logs = cluster.kubectl(&["-n", SYSTEM, "logs", "--selector=k8s-app=weir-routed-dns"])?;
-        ensure!(logs.contains("namespace team-a") && !logs.contains("team-b"), "{logs}");
+        ensure!(logs.contains("tenant teams/team-a") && !logs.contains("team-b"), "{logs}");
         Ok(())
     })
 }
