@@ -3,7 +3,7 @@
 # usage: e2e-tests.sh [@PART | MODULE | MODULE::PREFIX]...
 #
 # tests/e2e/plan.txt assigns tests to parts. Without arguments, all tests run. SLICE=2of6 runs the second of every
-# six selected tests.
+# six selected tests. PASSED_IN names the log of an earlier run, whose passed tests are left out.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 seed=${SEED:-$RANDOM}
@@ -34,6 +34,11 @@ nextest list --message-format oneline | awk -v seed="$seed" -v wanted="$*" -v sl
     for (i in want) if (!used[i]) { print "e2e: no test matches " want[i] >"/dev/stderr"; failed = 1 }
     exit failed
   }' tests/e2e/plan.txt - | sort -g | cut -d' ' -f2- >"$work/tests"
+
+if [ -n "${PASSED_IN:-}" ]; then
+  awk 'FILENAME == ARGV[1] { if ($1 == "PASS") passed[$NF]; next } !($2 in passed)' "$PASSED_IN" "$work/tests" >"$work/left"
+  mv "$work/left" "$work/tests"
+fi
 
 echo "e2e: $(wc -l <"$work/tests") tests in the order of SEED=$seed"
 # nextest cannot shuffle, but it starts tests by priority. The queue takes longest, so it starts first and gets room.

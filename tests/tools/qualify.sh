@@ -2,7 +2,8 @@
 # Runs the parts that have not passed on the present sources, and records each result in tests/qualification.md.
 # usage: qualify.sh "ALL PARTS" ["SELECTED PARTS"]
 #
-# A part is a target of make. Selected parts run even if they have passed.
+# A part is a target of make. Selected parts run even if they have passed. With RESUME=1, the end-to-end tests that
+# passed in a part's log do not run again, and its row keeps the earlier commits.
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit
 read -ra all <<<"$1"
@@ -39,10 +40,21 @@ parts=("${selected[@]}")
 [ ${#parts[@]} != 0 ] || parts=("${all[@]}")
 for part in "${parts[@]}"; do
   if [ ${#selected[@]} = 0 ] && has_passed "$part"; then continue; fi
-  echo "== $part, logged to target/qualify/$part.log"
+  log=target/qualify/$part.log
+  commits=\`$commit\` minutes=0
+  if [ "${RESUME:-0}" = 1 ]; then
+    [ -e "$log" ] || fail "$part has no log to resume from"
+    IFS='|' read -r _ _ _ earlier _ minutes _ <<<"$(row "$part" | sed 's/ *| */|/g')"
+    commits="${earlier:+$earlier, }$commits"
+    export PASSED_IN=$PWD/$log
+  else
+    : >"$log"
+  fi
+
+  echo "== $part, logged to $log"
   start=$SECONDS result=passed
-  make --no-print-directory "$part" >"target/qualify/$part.log" 2>&1 || { status=1 result=failed; }
-  record "$part" "| \`$part\` | $result | \`$commit\` | $(date -u +%F) | $(((SECONDS - start + 59) / 60)) |"
+  make --no-print-directory "$part" >>"$log" 2>&1 || { status=1 result=failed; }
+  record "$part" "| \`$part\` | $result | $commits | $(date -u +%F) | $((minutes + (SECONDS - start + 59) / 60)) |"
   echo "== $part $result"
 done
 exit $status
