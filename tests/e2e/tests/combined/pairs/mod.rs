@@ -84,7 +84,9 @@ fn run(cluster: &Cluster, subnet: Value, rows: &[Row]) -> Result<()> {
         scene.annotations_and_selectors()?;
     }
     for (index, row) in rows.iter().enumerate() {
-        let _rule = scene.configure(*row)?;
+        // The webhook refuses a gateway or a NAT rule for a subnet without the router. Stored ones must do no harm.
+        let configure = || scene.configure(*row);
+        let _rule = if row.is_routed() { configure() } else { lab::api::unchecked(configure) }?;
         scene.check_reported(*row)?;
         let found = paths::check(&scene, *row, index)?;
         say(format!("{row:?}: {} wrong results", found.len()));
