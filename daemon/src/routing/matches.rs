@@ -6,6 +6,8 @@ use crate::host::firewall::{Family, Rule};
 pub(super) const NAT: &str = "0x90001/0x90001";
 pub(super) const FORWARD: &str = "0x90002/0x90002";
 pub(super) const MASQUERADE: &str = "0x4000/0x4000";
+/// The `portmap` plugin sets it to masquerade a hostPort's clients in the pod's own subnet.
+pub(super) const PORTMAP: &str = "0x2000/0x2000";
 pub(super) const LOCAL_ONLY: &str = "0x80000/0x80000";
 /// OVN sets it on a pod's UDP replies; see the controller's `compile/subnet/replies.rs`.
 pub(super) const REPLY: &str = "0x20/0x20";

@@ -429,7 +429,7 @@ fn mangle(inputs: &Inputs, family: Family, names: &Names) -> DesiredTable {
             "-m tcp --tcp-flags SYN NONE -m conntrack --ctstate NEW -j DROP",
         ]));
     }
-    rules.extend(source_ports::take_over_from_proxy(inputs, names));
+    rules.extend(source_ports::take_over_masquerading(inputs, names));
     if let Some(clamp) = &inputs.config.clamp {
         // The headers of IP and TCP.
         let headers = if family == Family::V4 { 40 } else { 60 };

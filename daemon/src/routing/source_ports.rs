@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use crds::source_ports::{FIRST_CLIENT, FORWARDED, OWN, PRIVILEGED};
 
 use super::inputs::Inputs;
-use super::matches::{CLEAR, MASQUERADE, Names, from, marked, not_to, rule, set_mark, to};
+use super::matches::{CLEAR, MASQUERADE, Names, PORTMAP, from, marked, not_to, rule, set_mark, to};
 use crate::host::firewall::Rule;
 
 const PROTOCOLS: [&str; 3] = ["-p tcp", "-p udp", "-p sctp"];
@@ -49,11 +49,14 @@ pub(super) fn masquerade(inputs: &Inputs, names: &Names, random: &str) -> Vec<Ru
     rules
 }
 
-/// A rule of the table `mangle` that keeps a Service proxy from masquerading for underlay pods, with any port. It
-/// replaces the proxy's mark with `LOCAL_ONLY`, which leads to [`masquerade`].
-pub(super) fn take_over_from_proxy(inputs: &Inputs, names: &Names) -> Option<Rule> {
-    let pods = to_underlay_pods(inputs, names)?;
-    Some(rule(&[&pods, &marked(MASQUERADE), &set_mark("0x80000/0x84000")]))
+/// Rules of the table `mangle` that keep a Service proxy and the `portmap` plugin from masquerading for underlay pods,
+/// with any port. They replace those programs' marks with `LOCAL_ONLY`, which leads to [`masquerade`].
+pub(super) fn take_over_masquerading(inputs: &Inputs, names: &Names) -> Vec<Rule> {
+    let Some(pods) = to_underlay_pods(inputs, names) else { return Vec::new() };
+    vec![
+        rule(&[&pods, &marked(MASQUERADE), &set_mark("0x80000/0x84000")]),
+        rule(&[&pods, &marked(PORTMAP), &set_mark("0x80000/0x82000")]),
+    ]
 }
 
 /// Gives the matching connections the node's address and its own ports.
