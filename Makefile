@@ -213,8 +213,8 @@ test-meters test-ipvs test-ipsec test-wireguard: test-%: $(LAB) tools
 # The profile that releases ship. WEIR_LAB_PROFILE=dev compiles much faster.
 test-package: export WEIR_LAB_PROFILE ?= shipped
 
-# These roll back to releases whose OVN is that of Debian's stable suite.
-test-upgrade test-migrate: export WEIR_OVN := $(or $(OVN),stable)
+# It rolls back to stand-ins whose OVN is that of Debian's stable suite.
+test-migrate: export WEIR_OVN := $(or $(OVN),stable)
 
 .PHONY: test-old-schemas
 test-migrate: test-old-schemas

@@ -34,7 +34,10 @@ fn disk(cluster: &Cluster, node: &Node) -> Result<Disk> {
 fn boot_with(cluster: &Cluster, node: &Node, files: &[(&str, Vec<u8>)]) -> Result<()> {
     let (lab, folder) = (&cluster.lab, folder(cluster, node));
     node::stop(lab, node, true)?;
-    node::replace_nics(lab, node)?;
+    // Under User-Mode Linux, stopping has replaced them.
+    if !lab::uml::is_inside() {
+        node::replace_nics(lab, node)?;
+    }
 
     lab::cache::remove(&folder)?;
     fs::create_dir_all(&folder)?;

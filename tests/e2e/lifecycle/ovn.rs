@@ -20,7 +20,7 @@ use crate::upgrade::{
 };
 
 /// The one release of northd and of every node's ovn-controller, and the northbound schema's version.
-fn versions(cluster: &Cluster) -> Result<([u32; 3], String)> {
+pub(crate) fn versions(cluster: &Cluster) -> Result<([u32; 3], String)> {
     let release = |output: String| {
         let version = output.split_whitespace().nth(1).and_then(crds::ovn_release::parse);
         version.with_context(|| format!("no version in {output}"))

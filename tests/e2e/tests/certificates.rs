@@ -5,7 +5,7 @@ use e2e::cluster::{Cluster, SYSTEM};
 use e2e::{apply, cluster_test};
 use lab::api;
 
-fn expect_refusal(result: Result<String>, reason: &str) -> Result<()> {
+fn refused_at_once(result: Result<String>, reason: &str) -> Result<()> {
     ensure!(
         result.as_ref().is_err_and(|error| format!("{error:#}").contains(reason)),
         "{reason}: {result:?}"
@@ -26,8 +26,8 @@ fn a_node_changes_only_what_is_its_own(cluster: &Cluster) -> Result<()> {
     let mark = |host| sbctl(&format!("set Chassis_Private {} external_ids:test=1", chassis(host)?.trim()));
     mark("n2")?;
     sbctl(&format!("remove Chassis_Private {} external_ids test", chassis("n2")?.trim()))?;
-    expect_refusal(mark("n1"), "permission error")?;
-    expect_refusal(sbctl("create Address_Set name=test"), "permission error")?;
+    refused_at_once(mark("n1"), "permission error")?;
+    refused_at_once(sbctl("create Address_Set name=test"), "permission error")?;
 
     let daemons = cluster.system_pods("kube-ovn-cni")?;
     let daemon = |node: &str| {
@@ -52,8 +52,8 @@ fn a_node_changes_only_what_is_its_own(cluster: &Cluster) -> Result<()> {
     };
     as_daemon("annotate node n2 test=1")?;
     as_daemon(&format!("annotate pod {} test=1", daemon("n2")))?;
-    expect_refusal(as_daemon("annotate node n1 test=1"), "only its own")?;
-    expect_refusal(as_daemon(&format!("annotate pod {} test=1", daemon("n1"))), "only its own")?;
-    expect_refusal(as_daemon(&format!("label --overwrite pod {} app=ovn-central", daemon("n2"))), "labels")?;
-    expect_refusal(as_daemon("label node n2 kube-ovn/role=master"), "may not change its label")
+    refused_at_once(as_daemon("annotate node n1 test=1"), "only its own")?;
+    refused_at_once(as_daemon(&format!("annotate pod {} test=1", daemon("n1"))), "only its own")?;
+    refused_at_once(as_daemon(&format!("label --overwrite pod {} app=ovn-central", daemon("n2"))), "labels")?;
+    refused_at_once(as_daemon("label node n2 kube-ovn/role=master"), "may not change its label")
 }

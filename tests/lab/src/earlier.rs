@@ -23,6 +23,8 @@ const CRATES: [&str; 9] =
 
 /// Where release 0.4.0 has the script that its Dockerfile chooses the OVN with. Later ones have it in `deploy/tools`.
 const OVN_SCRIPT: &str = "scripts/ovn.sh";
+/// The file in `deploy` with which release 0.3.0 replaces the OVN of its image.
+const OVN_DOCKERFILE: &str = "ovn.Dockerfile";
 
 /// A debug build of a commit whose image is made from a folder of prebuilt programs.
 #[derive(Debug)]
@@ -42,19 +44,13 @@ impl Release {
     }
 }
 
-/// Builds a commit of this repository with the OVN of Debian's stable suite, unless it is cached.
-pub fn release(cache: &Cache, commit: &str) -> Result<Release> {
-    build(cache, commit, None)
-}
-
-/// Like [`demo::prepare`], but installs the chart and the image of an earlier commit, with the OVN that `WEIR_OVN` selects.
-/// The nodes have the present image too.
+/// Like [`demo::prepare`], but installs the chart and the image of an earlier commit. The nodes have the present image too.
 pub fn prepare(commit: &str, name: &str, nodes: u8, family: Family, options: &Options) -> Result<Lab> {
     let cache = Cache::open()?;
     if options.has_speaker() {
         programs::gobgp(&cache)?;
     }
-    let release = build(&cache, commit, Ovn::selected()?.as_ref())?;
+    let release = release(&cache, commit)?;
 
     let lab = demo::boot(Nodes::default(), name, nodes, family, Binaries::Build, options.kube_proxy)?;
     for node in lab.nodes()? {
@@ -74,21 +70,26 @@ pub fn prepare(commit: &str, name: &str, nodes: u8, family: Family, options: &Op
     Ok(lab)
 }
 
-fn build(cache: &Cache, commit: &str, ovn: Option<&Ovn>) -> Result<Release> {
+/// Builds a commit of this repository, unless it is cached. It gets the OVN that `WEIR_OVN` selects, or that of Debian's
+/// stable suite if it can have no other.
+pub fn release(cache: &Cache, commit: &str) -> Result<Release> {
+    let compiled = compiled(cache, commit)?;
+    let deploy = compiled.join("deploy");
+
+    // Since release 0.4, the Dockerfile itself chooses the OVN.
+    let has_script = compiled.join(OVN_SCRIPT).exists();
+    let chooses_ovn = has_script || deploy.join("tools/ovn.sh").exists();
+    let selected = Ovn::selected()?.filter(|_| chooses_ovn || deploy.join(OVN_DOCKERFILE).exists());
+    let ovn = selected.as_ref();
+
     let image = format!("docker.io/weir/weir:{commit}");
     let gobgp = programs::gobgp_if_used(cache)?;
     let suffix = if gobgp.is_some() { "-gobgp" } else { "" };
     let key = format!("{commit}-{}{suffix}", ovn.map_or("stable", Ovn::key));
 
     let folder = cache.get("release", &key, |draft| {
-        let compiled = compiled(cache, commit)?;
-        let deploy = compiled.join("deploy");
         let work = tempfile::tempdir()?;
         check(command("cp", ["-r"]).arg(&deploy).arg(work.path()))?;
-
-        // Since release 0.4, the Dockerfile itself chooses the OVN.
-        let has_script = compiled.join(OVN_SCRIPT).exists();
-        let chooses_ovn = has_script || deploy.join("tools/ovn.sh").exists();
         if has_script {
             check(command("cp", ["--parents", OVN_SCRIPT]).arg(work.path()).current_dir(&compiled))?;
         }
@@ -136,7 +137,7 @@ fn replace_ovn(buildah: &Buildah, image: &str, deploy: &Path, ovn: &Ovn) -> Resu
     let mut bud = buildah.command(["bud", "--layers", "--tag", image]);
     bud.args(BUILD_FLAGS).arg(format!("--build-arg=WEIR_IMAGE={image}"));
     bud.arg(format!("--build-context=deploy={}", deploy.display()));
-    check(bud.arg("--file").arg(deploy.join("ovn.Dockerfile")).arg(ovn.folder()))
+    check(bud.arg("--file").arg(deploy.join(OVN_DOCKERFILE)).arg(ovn.folder()))
 }
 
 /// A cached folder with the commit's `deploy` and `scripts`, and its programs in `bin`.

@@ -62,7 +62,10 @@ fn no_switch_stops_for_an_image_that_one_node_lacks(cluster: &Cluster) -> Result
 }
 
 fn nodes_go_first_for_a_patch_release(cluster: &Cluster) -> Result<()> {
-    ensure!(weir(cluster, "upgrade --prepare=25.03.99")?.contains("the nodes are upgraded first"));
+    let ([year, month, _], _) = crate::ovn::versions(cluster)?;
+    let plan = weir(cluster, &format!("upgrade --prepare={year}.{month:02}.99"))?;
+    ensure!(plan.contains("the nodes are upgraded first"), "{plan}");
+
     let changes = "ovs.resources.requests.cpu=150m,central.resources.requests.cpu=90m";
     let started = |app| {
         anyhow::Ok(
