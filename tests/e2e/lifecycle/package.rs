@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use e2e::cluster::Cluster;
+use e2e::document;
 use e2e::lifecycle::with_lab;
 use lab::cache::Cache;
 use lab::images::{self, Wanted};
@@ -19,8 +20,11 @@ use lab::state::Lab;
 use lab::{api, checks, life, programs, release, seed, workspace_folder};
 use serde_json::Value;
 
+use crate::distributions::{add_helm, readme_example, run};
+
 const IMAGE: &str = "localhost/weir:package";
 const CHART: &str = concat!("weir-", env!("CARGO_PKG_VERSION"), ".tgz");
+const ARCHIVE: &str = concat!("weir-", env!("CARGO_PKG_VERSION"), "-image.tar");
 const NAMESPACE: &str = "network";
 
 /// Host paths that differ from the defaults: Talos' data directories, and sockets elsewhere.
@@ -32,7 +36,7 @@ const MOVED: [(&str, &str); 5] = [
     ("agentRun", "/run/weir/agent"),
 ];
 
-/// A folder outside the checkout with `image.tar`, the chart's archive and `bin/weir`.
+/// A folder outside the checkout with the files of `make release`, and with `bin/weir` from `cargo install`.
 fn artifacts() -> Result<PathBuf> {
     let cache = Cache::open()?;
     lab::demo::tools(&cache)?;
@@ -55,20 +59,34 @@ fn artifacts() -> Result<PathBuf> {
     Ok(folder)
 }
 
-/// Three nodes that have no other image of Weir, with CoreDNS, labels and an empty namespace.
-fn create(name: &str, artifacts: &Path) -> Result<Lab> {
+/// The release's static CLI.
+fn released_cli() -> String {
+    format!("weir-{}-linux-{}", env!("CARGO_PKG_VERSION"), std::env::consts::ARCH)
+}
+
+/// Three nodes that have no other image of Weir, with CoreDNS. `cli` is a file in `artifacts`.
+fn create_bare(name: &str, artifacts: &Path, cli: &str) -> Result<Lab> {
     let cache = Cache::open()?;
     let programs = programs::ensure(&cache)?;
     let lab = life::up(name, 0, Family::Dual, &programs, &cache)?;
     let mut archives = images::base_archives(&cache, &programs)?;
-    archives.push(artifacts.join("image.tar"));
+    archives.push(artifacts.join(ARCHIVE));
     Wanted { seed: Some(seed::ensure(&cache, &archives)?), archives }.save(&lab)?;
     life::up(name, 3, Family::Dual, &programs, &cache)?;
     images::import(&lab)?;
-    std::fs::copy(artifacts.join("bin/weir"), lab.path("bin/kubectl-ko"))?;
+
+    for command in ["bin/kubectl-ko", "bin/weir"] {
+        std::fs::copy(artifacts.join(cli), lab.path(command))?;
+    }
+    install::apply_dns(&lab)?;
+    Ok(lab)
+}
+
+/// Such nodes with the members' labels, and an empty namespace for Weir.
+fn create(name: &str, artifacts: &Path) -> Result<Lab> {
+    let lab = create_bare(name, artifacts, "bin/weir")?;
     install::set_namespace(&lab, NAMESPACE)?;
     install::label_members(&lab, &three_members())?;
-    install::apply_dns(&lab)?;
     api::kubectl(&lab, ["create", "namespace", NAMESPACE])?;
     Ok(lab)
 }
@@ -113,12 +131,12 @@ fn artifacts_build_from_a_clean_clone() -> Result<()> {
     let artifacts = artifacts()?;
     let version = capture(Command::new(artifacts.join("bin/weir")).arg("--version"))?;
     assert!(version.contains(env!("CARGO_PKG_VERSION")), "{version}");
-    assert!(artifacts.join(CHART).is_file() && artifacts.join("image.tar").is_file());
+    assert!(artifacts.join(CHART).is_file() && artifacts.join(ARCHIVE).is_file());
     let sums = capture(command("sha256sum", ["--check", "SHA256SUMS"]).current_dir(&artifacts))?;
     assert_eq!(sums.lines().count(), 5, "{sums}");
     let name = CHART.trim_end_matches(".tgz");
     // No library is found there.
-    let cli = format!("/{name}-linux-{}", std::env::consts::ARCH);
+    let cli = format!("/{}", released_cli());
     let version = capture(Command::new("chroot").arg(&artifacts).args([&cli, "--version"]))?;
     assert_eq!(version.trim(), concat!("weir ", env!("CARGO_PKG_VERSION")));
     for (part, package) in [("image", "pkg:deb/debian/ovn-host@"), ("crates", "pkg:cargo/rustls@")] {
@@ -187,6 +205,7 @@ fn cli_installs_and_helm_adopts() -> Result<()> {
             &capture(weir.arg(install::values_file(lab, &three_members())?).current_dir(&artifacts))?,
         )?;
         assert_network_works(lab)?;
+        document::run(cluster, &readme_example()?)?;
 
         let before = (certificates(lab)?, pods(lab)?);
         helm(lab, &artifacts, "install", &["--take-ownership", "--server-side=false"])?;
@@ -202,4 +221,16 @@ fn cli_installs_and_helm_adopts() -> Result<()> {
         wait_ready(lab)
     };
     with_lab("package", |name| create(name, &artifacts), test)
+}
+
+#[test]
+fn the_released_files_alone_run_the_readme_example() -> Result<()> {
+    let artifacts = artifacts()?;
+    let test = |cluster: &Cluster| {
+        add_helm(&cluster.lab)?;
+        // There is no clone in that folder.
+        run(cluster, &format!("cd /; weir install --image {IMAGE}"), None)?;
+        document::run(cluster, &readme_example()?)
+    };
+    with_lab("package", |name| create_bare(name, &artifacts, &released_cli()), test)
 }

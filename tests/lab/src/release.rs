@@ -1,4 +1,4 @@
-//! Runs `make image`, which compiles inside the build, with base and builder images made on this machine.
+//! Runs `make release`, which compiles inside the build, with base and builder images made on this machine.
 
 use std::path::Path;
 use std::time::Duration;
@@ -15,29 +15,20 @@ use crate::{debian, images};
 const BUILDER: &str = "localhost/weir-builder:lab";
 const CERTIFICATES: &str = "/etc/ssl/certs/ca-certificates.crt";
 
-/// Builds the image `name` from a checkout, with the lab's cargo profile, and writes it to `archive`.
-pub fn make_image(cache: &Cache, checkout: &Path, name: &str, archive: &Path) -> Result<()> {
-    make(cache, checkout, name, archive, &["image"])
-}
-
-/// Runs `make release` into `folder`, and adds the image in the lab's format as `image.tar`.
+/// Runs `make release` in a checkout, with the lab's cargo profile. The image gets that `name`.
 pub fn make_release(cache: &Cache, checkout: &Path, name: &str, folder: &Path) -> Result<()> {
-    let arguments = ["release", &format!("RELEASE_DIR={}", folder.display())];
-    make(cache, checkout, name, &folder.join("image.tar"), &arguments)
-}
-
-fn make(cache: &Cache, checkout: &Path, name: &str, archive: &Path, arguments: &[&str]) -> Result<()> {
     let base = debian::base_tarball(cache)?;
     // Its own store, so that labs need not wait for the compiler.
     let buildah = Buildah::open(cache, "buildah-release")?;
     buildah.ensure_base(&base)?;
     step("make the builder image", || ensure_builder(&buildah, &base))?;
-    step("make image", || {
+    step("make release", || {
         let _heartbeat = Heartbeat::start(Duration::from_secs(60), |since| {
             format!("  still building the image ({:.0} s)", since.as_secs_f64())
         });
         let mut make = command("nice", ["make"]);
-        make.args(arguments).arg(format!("PUSH_FLAGS={}", buildah.policy_flag()));
+        make.arg("release").arg(format!("RELEASE_DIR={}", folder.display()));
+        make.arg(format!("PUSH_FLAGS={}", buildah.policy_flag()));
         make.arg(format!("IMAGE={name}")).arg(format!("CARGO_PROFILE={}", images::profile()));
         make.args([
             format!("BASE_IMAGE={DEBIAN}"),
@@ -48,8 +39,7 @@ fn make(cache: &Cache, checkout: &Path, name: &str, archive: &Path, arguments: &
         make.arg(format!("IMAGE_FLAGS={} {}", BUILD_FLAGS.join(" "), buildah.policy_flag()));
         check(make.current_dir(checkout))
     })?;
-    buildah.prune()?;
-    buildah.save(name, archive)
+    buildah.prune()
 }
 
 fn ensure_builder(buildah: &Buildah, base: &Path) -> Result<()> {

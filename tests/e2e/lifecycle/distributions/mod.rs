@@ -24,7 +24,7 @@ fn getting_started(tag: &str) -> Result<Vec<Step>> {
 }
 
 /// The commands of the README's example. The last one must fail.
-fn readme_example() -> Result<Step> {
+pub(crate) fn readme_example() -> Result<Step> {
     let readme = read("README.md")?;
     let (_, section) = readme.split_once("## Example").context("the README has no example")?;
     let (_, block) = section.split_once("```sh\n").context("the example has no commands")?;
@@ -36,7 +36,7 @@ fn readme_example() -> Result<Step> {
 }
 
 /// Runs a script in the clone, with the lab's kubectl and weir.
-fn run(cluster: &Cluster, script: &str, printed: Option<&str>) -> Result<()> {
+pub(crate) fn run(cluster: &Cluster, script: &str, printed: Option<&str>) -> Result<()> {
     let step =
         Step { host: "admin".into(), script: script.into(), printed: printed.map(Into::into), line: 0 };
     document::run(cluster, &step)
