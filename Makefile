@@ -9,6 +9,7 @@ LAB := target/debug/lab
 E2E_LAB ?= e2e
 # One selection of packages gives dependencies one set of features, so that each is compiled once.
 NEXTEST := tests/tools/nextest.sh run --workspace
+LIFECYCLE_TESTS := tests/tools/lifecycle.sh
 # Unlike --tests, this includes the targets that plain `cargo test` leaves out.
 ALL_TESTS := --lib --bins --test '*'
 # In the profile of the tests, so that nothing is compiled twice.
@@ -199,16 +200,16 @@ test-ipv4 test-ipv6: test-%: $(LAB) tools
 	@tests/tools/e2e.sh $(LAB) $(E2E_LAB)-$* $* @family
 
 $(DISTRIBUTIONS): test-%: $(LAB) tools
-	@$(NEXTEST) --profile lab --test lifecycle --no-capture distributions::$*::
+	@$(LIFECYCLE_TESTS) distributions::$*::
 
 $(LIFECYCLE): test-%: $(LAB) tools
-	@$(NEXTEST) --profile lab --test lifecycle --no-capture $*::
+	@$(LIFECYCLE_TESTS) $*::
 
 test-datapath test-kubeadm test-cilium: test-%: $(LAB) tools
-	@$(NEXTEST) --profile lab --test lifecycle --no-capture kernel::$*::
+	@$(LIFECYCLE_TESTS) kernel::$*::
 
 test-meters test-ipvs test-ipsec test-wireguard: test-%: $(LAB) tools
-	@$(LAB) uml -- $(NEXTEST) --profile lab --test lifecycle --no-capture kernel::$*::
+	@$(LAB) uml -- $(LIFECYCLE_TESTS) kernel::$*::
 
 # The profile that releases ship. WEIR_LAB_PROFILE=dev compiles much faster.
 test-package: export WEIR_LAB_PROFILE ?= shipped
@@ -223,7 +224,7 @@ test-old-schemas:
 
 test-ovn: $(LAB) tools
 	@$(MAKE) --no-print-directory unit OVN=stable TEST_FLAGS='northd:: costs:: kernel::restart::'
-	@WEIR_OVN=stable WEIR_NEXT_OVN='$(OVN)' $(NEXTEST) --profile lab --test lifecycle --no-capture ovn::
+	@WEIR_OVN=stable WEIR_NEXT_OVN='$(OVN)' $(LIFECYCLE_TESTS) ovn::
 	@$(MAKE) --no-print-directory e2e OVN=stable E2E_FILES='@test @ci services::udp_affinity'
 
 # Any target whose labs are ordinary ones, as in `make uml-test-features`.

@@ -34,10 +34,10 @@ bench-northd: bench-programs ## ovn-northd's CPU time for one change, with and w
 
 bench-data-plane: export WEIR_LAB_PROFILE ?= release
 bench-data-plane: $(LAB) tools ## Throughput, requests and connections on kernel nodes, beside plain routing and plain OVS
-	@tests/tools/figures.sh data-plane $(NEXTEST) --profile lab --test lifecycle --no-capture kernel::data_plane::
+	@tests/tools/figures.sh data-plane $(LIFECYCLE_TESTS) kernel::data_plane::
 
 bench-dpdk: $(LAB) tools ## The packet rate of a vhost-user port beside that of a veth
-	@tests/tools/figures.sh dpdk $(NEXTEST) --profile lab --test lifecycle --no-capture --run-ignored only dpdk::
+	@tests/tools/figures.sh dpdk $(LIFECYCLE_TESTS) --run-ignored only dpdk::
 
 bench-tenants: bench-programs ## Up to 1,000 tenants, and then one more, on a real API server and OVN
 	@$(RIG) tests/tools/figures.sh tenants target/release/controller-bench tenants -- $(BENCH_COMMAND)
@@ -53,15 +53,15 @@ bench-webhook: bench-programs ## Requests with and without the admission webhook
 
 bench-density: export WEIR_LAB_PROFILE ?= release
 bench-density: $(LAB) tools ## Pod starts and new policies on a two-node lab, after kube-burner's workloads
-	@tests/tools/figures.sh density $(NEXTEST) --profile lab --test lifecycle --no-capture density::
+	@tests/tools/figures.sh density $(LIFECYCLE_TESTS) density::
 
 bench-flows: export WEIR_LAB_PROFILE ?= release
 bench-flows: $(LAB) tools ## What flow records and domain names in policies cost, on a two-node lab
-	@tests/tools/figures.sh flows $(NEXTEST) --profile lab --test lifecycle --no-capture flows::
+	@tests/tools/figures.sh flows $(LIFECYCLE_TESTS) flows::
 
 bench-neighbors: export WEIR_LAB_PROFILE ?= release
 bench-neighbors: $(LAB) tools ## What a tenant at its limits costs another, on a two-node lab
-	@tests/tools/figures.sh neighbors $(NEXTEST) --profile lab --test lifecycle --no-capture neighbors::
+	@tests/tools/figures.sh neighbors $(LIFECYCLE_TESTS) neighbors::
 
 bench-scale: bootstrap ## The controller's core in memory: 150,000 pods, 10,000 Services and policies; IPAM
 	@$(CARGO) bench -q --workspace --bench ipam

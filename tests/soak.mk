@@ -9,7 +9,7 @@ soak: soak-cluster soak-ovsdb soak-cni soak-controller soak-isolation soak-north
 soak-cluster: $(SOAKS) ## Random changes and faults on three nodes with every feature on (WEIR_SOAK_SEEDS="1 2 3 4 5")
 
 $(SOAKS): soak-%: $(LAB) tools
-	@$(NEXTEST) --profile lab --test lifecycle --no-capture soak::$*
+	@$(LIFECYCLE_TESTS) soak::$*
 
 soak-ovsdb: $(LAB) tools ## The OVSDB client on real clusters (WEIR_LEADER_CHANGES=200, WEIR_CUTS=40, ...)
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test -p ovsdb --test integration --no-fail-fast -- --ignored --nocapture --test-threads=1 soak_
