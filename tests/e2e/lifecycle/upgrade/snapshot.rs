@@ -41,8 +41,9 @@ pub(super) fn assert_kept(before: &Snapshot, after: &Snapshot) -> Result<()> {
 
 /// Each node's links, addresses, routes, firewall, CNI files and OVS processes, and its Node's keys and conditions.
 fn nodes(cluster: &Cluster) -> Result<Snapshot> {
-    // The kubelet and kube-proxy own the KUBE- chains.
-    const STATE: &str = "ip -br link | awk '{print $1, $2}'; ip -o address | awk '{print $2, $4}'; \
+    // The kubelet and kube-proxy own the KUBE- chains. The index of a NIC's peer changes when its node reboots.
+    const STATE: &str = "ip -br link | sed 's/@if[0-9]*//' | awk '{print $1, $2}'; \
+        ip -o address | awk '{print $2, $4}'; \
         for family in -4 -6; do ip $family route; ip $family rule; done; ipset list -name; \
         (iptables-save; ip6tables-save) | grep -E '^-A|^:.* - ' | grep -v KUBE-; \
         ls /etc/cni/net.d; ls /opt/cni/bin | grep kube-ovn; \
