@@ -24,7 +24,7 @@ SUITE ?= network netpol services affinity networking cyclonus1 cyclonus2 anp cnp
 SLICES := $(foreach n,1 2 3 4 5 6,test-features-$(n)of6) $(foreach n,1 2,test-combined-$(n)of2 test-faults-$(n)of2)
 # `make qualify` runs these parts as they are: they bring their own kernel, or are about the userspace datapath.
 OWN_DATAPATH := kind kernel datapath meters ipvs ipsec wireguard kubeadm cilium dpdk sriov
-UNDER_UML = e2e $(SLICES) $(addprefix test-,$(filter-out features combined faults $(OWN_DATAPATH),$(PARTS))) $(addprefix conformance-,$(SUITE)) $(SOAKS)
+UNDER_UML = e2e $(SLICES) $(addprefix test-,$(filter-out features combined faults $(OWN_DATAPATH),$(PARTS))) $(addprefix conformance-,$(SUITE)) $(filter-out soak-faults,$(SOAKS)) $(SOAK_SEEDS)
 # The daemon tests that depend on the datapath, for `make test-kernel`.
 KERNEL_FILES ?= kernel cleanup drift_ovs external_port limits limits_drift limits_node mtu ovn plug \
   plug_bypass plug_crash plug_kinds plug_prepared plug_repair process_traffic underlay underlay_gateway \

@@ -1,8 +1,10 @@
 # The long-running tests. The Makefile at the root includes this file.
 
 SOAKS := soak-upgrade soak-faults soak-memory soak-planted
+# One seed each, so that the qualification can resume between them.
+SOAK_SEEDS := $(foreach n,1 2 3 4 5,soak-faults-$(n))
 
-.PHONY: $(SOAKS) soak soak-cluster soak-ovsdb soak-cni soak-e2e soak-controller soak-isolation soak-northd
+.PHONY: $(SOAKS) $(SOAK_SEEDS) soak soak-cluster soak-ovsdb soak-cni soak-e2e soak-controller soak-isolation soak-northd
 
 soak: soak-cluster soak-ovsdb soak-cni soak-controller soak-isolation soak-northd soak-e2e shim-arm64 ## All long-running tests, and the arm64 build
 
@@ -10,6 +12,9 @@ soak-cluster: $(SOAKS) ## Random changes and faults on three nodes with every fe
 
 $(SOAKS): soak-%: $(LAB) tools
 	@$(LIFECYCLE_TESTS) soak::$*
+
+$(SOAK_SEEDS): soak-faults-%: $(LAB) tools
+	@WEIR_SOAK_SEEDS=$* $(LIFECYCLE_TESTS) soak::faults
 
 soak-ovsdb: $(LAB) tools ## The OVSDB client on real clusters (WEIR_LEADER_CHANGES=200, WEIR_CUTS=40, ...)
 	@WEIR_OVS_ROOT="$$($(LAB) ovs-root)" $(CARGO) test -p ovsdb --test integration --no-fail-fast -- --ignored --nocapture --test-threads=1 soak_
