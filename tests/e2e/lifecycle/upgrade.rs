@@ -26,7 +26,7 @@ use lab::earlier::{self, Release};
 use lab::images::{self, Binaries};
 use lab::install::{self, Options, RELEASE};
 use lab::plan::{API_PORT, Family, HOST_CONTROL, JOIN_CIDR, Net, POD_CIDR, SERVICE_CIDR, socket};
-use lab::progress::{at_once, say, step};
+use lab::progress::{say, step};
 use lab::run::{capture, capture_with_input, command};
 use lab::state::Lab;
 use lab::vlan::Vlan;
@@ -100,11 +100,7 @@ fn apply_current(cluster: &Cluster, flags: &[&str]) -> Result<()> {
 }
 
 pub(crate) fn import(cluster: &Cluster, archive: &Path) -> Result<()> {
-    let lab = &cluster.lab;
-    let import = |node| -> Box<dyn FnOnce() -> Result<()> + Send> {
-        Box::new(move || images::import_into(lab, &node, &[archive.to_owned()]))
-    };
-    at_once(cluster.nodes()?.into_iter().map(import).collect()).map(drop)
+    images::import_into_all(&cluster.lab, &[archive.to_owned()])
 }
 
 fn install_release(cluster: &Cluster, release: &Release) -> Result<()> {

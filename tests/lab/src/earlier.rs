@@ -53,9 +53,7 @@ pub fn prepare(commit: &str, name: &str, nodes: u8, family: Family, options: &Op
     let release = release(&cache, commit)?;
 
     let lab = demo::boot(Nodes::default(), name, nodes, family, Binaries::Build, options.kube_proxy)?;
-    for node in lab.nodes()? {
-        images::import_into(&lab, &node, std::slice::from_ref(&release.archive))?;
-    }
+    images::import_into_all(&lab, std::slice::from_ref(&release.archive))?;
     install::label_members(&lab, options)?;
 
     let mut helm = install::helm_command(&lab)?;

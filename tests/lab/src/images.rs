@@ -300,7 +300,11 @@ pub fn plant(lab: &Lab, node: &Node) -> Result<()> {
 
 /// Imports the wanted archives into every node of a lab that lacks them.
 pub fn import(lab: &Lab) -> Result<()> {
-    let archives = &Wanted::of(lab)?.archives;
+    import_into_all(lab, &Wanted::of(lab)?.archives)
+}
+
+/// Gives every node these images.
+pub fn import_into_all(lab: &Lab, archives: &[PathBuf]) -> Result<()> {
     let nodes = lab.nodes()?;
     let work = nodes.iter().map(|node| -> Box<dyn FnOnce() -> Result<()> + Send> {
         Box::new(move || import_into(lab, node, archives))
