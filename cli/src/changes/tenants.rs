@@ -109,7 +109,8 @@ pub(super) fn private_destinations(cluster: &Snapshot) -> Change {
     Change {
         name: "private-destinations",
         consequence: "the natOutgoing of these objects will open only public addresses",
-        remedy: "apply the new CRDs (weir manifests --part crds), and list the private ranges in privateCIDRs",
+        remedy: "apply the new CRDs (weir manifests --part crds; helm upgrade then needs --take-ownership), and list the \
+                 private ranges in privateCIDRs",
         objects: names(classes_and_vpcs(cluster).filter(loses)),
     }
 }

@@ -79,6 +79,7 @@ fn apply(cluster: &Cluster, manifests: &str) -> Result<()> {
 }
 
 /// Applies the present CRDs to a Helm release as the manual says, so that their new fields can be set before the upgrade.
+/// That upgrade needs `--take-ownership`.
 pub(crate) fn apply_new_crds(cluster: &Cluster) -> Result<()> {
     let definitions = cluster.kubectl(&["ko", "manifests", "--part", "crds"])?;
     let mut kubectl = api::kubectl_command(&cluster.lab);

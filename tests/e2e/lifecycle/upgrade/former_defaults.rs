@@ -120,7 +120,7 @@ fn upgrade(cluster: &Cluster, allowed: &str) -> Result<String> {
     let mut options =
         format!("--reset-then-reuse-values --timeout=10m --set hooks.parallel=3,image.tag={tag}");
     if !allowed.is_empty() {
-        options += &format!(" --set hooks.allow={{{allowed}}}");
+        options += &format!(" --take-ownership --set hooks.allow={{{allowed}}}");
     }
     helm(cluster, "upgrade", &options)
 }
