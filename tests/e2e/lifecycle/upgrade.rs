@@ -228,6 +228,20 @@ fn crds(cluster: &Cluster) -> Result<String> {
     cluster.kubectl(&["get", "crds", "--output=name"])
 }
 
+/// The databases went first, so a node may have been warned until its turn.
+fn only_old_nodes_had_a_mismatch(cluster: &Cluster) -> Result<()> {
+    const WARNING: &str = "ovn-controller 25.03.0 does not match ovn-northd 26.";
+    crate::ovn::versions(cluster)?;
+
+    let published = cluster.kubectl(&["-n", SYSTEM, "get", "configmap/ovn-databases", "--output=yaml"])?;
+    ensure!(published.contains("ovn.kubernetes.io/northd-version"), "{published}");
+
+    let events =
+        cluster.kubectl(&["get", "events", "--no-headers", "--field-selector=reason=OvnVersionMismatch"])?;
+    ensure!(events.lines().all(|event| event.contains(WARNING)), "{events}");
+    Ok(())
+}
+
 #[test]
 fn from_the_first_release_to_helm_and_uninstall() -> Result<()> {
     let release = earlier::release(&Cache::open()?, FIRST)?;
@@ -263,13 +277,7 @@ fn from_the_first_release_to_helm_and_uninstall() -> Result<()> {
         cluster.kubectl(&["-n", "kept", "delete", "pod", "db-0"])?;
         scale_retained(cluster, &kept, 1)?;
         ensure!(addresses()? == first_addresses, "retained addresses changed: {:?}", addresses()?);
-        let published =
-            cluster.kubectl(&["-n", SYSTEM, "get", "configmap/ovn-databases", "--output=yaml"])?;
-        let events = cluster.kubectl(&["get", "events", "--field-selector=reason=OvnVersionMismatch"])?;
-        ensure!(
-            published.contains("ovn.kubernetes.io/northd-version") && events.is_empty(),
-            "{published}{events}"
-        );
+        only_old_nodes_had_a_mismatch(cluster)?;
 
         kept.apply(&vlan_objects(Vlan::V200))?;
         wait_condition(cluster, "subnets", "vlan200", "Ready", "True")?;
