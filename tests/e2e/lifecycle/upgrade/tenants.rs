@@ -1,5 +1,7 @@
 //! An upgrade under tenants' traffic, of a cluster that has three members, a relay and no TLS.
 
+use std::time::Duration;
+
 use e2e::databases::{open_ports, stay_closed};
 use e2e::sockets::{Conversation, Host};
 use lab::checks::example;
@@ -45,7 +47,9 @@ fn start_tenant(cluster: &Cluster, number: usize) -> Result<PodView> {
     wait_condition(cluster, "iptables-snat-rules", name, "Ready", "True")?;
 
     let mut pod = servers::server(&namespace, "app", node, &in_subnet(&subnet));
-    pod["spec"]["containers"][0]["livenessProbe"] = json!({"httpGet": {"port": PORT}, "periodSeconds": 1});
+    let timeout = lab::progress::scaled(Duration::from_secs(1)).as_secs();
+    pod["spec"]["containers"][0]["livenessProbe"] =
+        json!({"httpGet": {"port": PORT}, "periodSeconds": 1, "timeoutSeconds": timeout});
     // The nodes share few CPUs, and a BestEffort pod gets none of them while Weir's pods start.
     pod["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "200m"}});
     namespace.apply(&[pod])?;
