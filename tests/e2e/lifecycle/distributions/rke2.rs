@@ -84,14 +84,15 @@ fn the_example_works_with_the_names_and_policies_of_rke2() -> Result<()> {
         let own_name = "kubectl -n team-a exec deploy/web -- sh -c 'for try in 1 2 3 4 5; do timeout 5 wget -qO- web && exit; done; exit 1'";
         run(cluster, own_name, Some("team-a\n"))?;
 
-        // A service link also needs the image of the cluster's DNS.
+        // A service link has DNS servers of its own.
         example::apply(&cluster.lab, service_links::ADMINISTRATOR)?;
         service_links::start_tenants(&cluster.lab)?;
         run(cluster, &own_name.replace("team-a", "acme"), Some("acme\n"))?;
 
         let servers = "kubectl -n kube-system get pods -l ovn.kubernetes.io/service-link=dns";
         let secrets = format!("{servers} -o jsonpath='{{.items[*].spec.imagePullSecrets[*].name}}'");
-        run(cluster, &secrets, Some("registry registry registry registry\n"))?;
+        // The routed class and each of the two links have two.
+        run(cluster, &secrets, Some(&["registry"; 6].join(" ")))?;
 
         run(cluster, "helm uninstall weir -n kube-system --timeout 10m", None)?;
         run(cluster, &format!("{servers} -o name"), Some(""))
